@@ -357,6 +357,13 @@ export class Client
     return this;
   }
 
+  /** @internal Says for each endpoint why it is not connected. Unlike {@link inspect}, it visits no watch or lease. */
+  get connectionFailures(): readonly string[] {
+    return this.#pool.endpoints.map(
+      ({ address, lastFailure }) => lastFailure?.message ?? `no response from ${address.url}`,
+    );
+  }
+
   /**
    * Returns the state of connections, watches and leases for debugging, as JSON-serializable data. IDs are hexadecimal.
    *

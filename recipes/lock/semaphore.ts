@@ -1,6 +1,7 @@
 // A distributed FIFO semaphore.
-//   <name>/holders/<lease>-<random>   one leased key per holder or waiter, served in create revision order
-// Each key also holds its contender's limit; see permit-limit.ts.
+//   <name>/holders/<time>-<lease>-<random>   one leased key per holder or waiter, served in create revision order
+// The time keeps neighbors in the queue close in key order, so that a waiter watches a narrow range. A wrong clock only
+// widens that range. Each key also holds its contender's limit; see permit-limit.ts.
 
 import {
   bytesCodec,
@@ -25,8 +26,9 @@ import {
   toLockContender,
   uniquePart,
 } from "../ownership/contenders.ts";
+import { readOldest } from "../ownership/queue-entry.ts";
 import { retryInSession } from "../ownership/session-retry.ts";
-import { type KeyWithLease, maxLookBack } from "../ownership/waiter-spec.ts";
+import type { KeyWithLease } from "../ownership/waiter-spec.ts";
 import type { Session } from "../session/session.ts";
 import { type Sessions, sessionsOf } from "../session/session-source.ts";
 import { Lockable } from "./lockable.ts";
@@ -111,13 +113,14 @@ export class Semaphore extends Lockable {
   /** @internal */
   protected claim(): Claim {
     const { name, permits } = this;
+    const { client } = this.#sessions;
     return {
       kind: "permit",
       name,
       sessions: this.#sessions,
       place: (leaseId) => ({
         name,
-        key: holdersPrefix(name) + uniquePart(this.#sessions.client, leaseId),
+        key: `${holdersPrefix(name)}${sortableTime(client)}-${uniquePart(client, leaseId)}`,
         waiters: { prefix: holdersPrefix(name) },
         isWaiter: (info) => this.#isContender(info),
         capacity: permits,
@@ -125,7 +128,7 @@ export class Semaphore extends Lockable {
       }),
       // A local caller with another limit must reach the server, which shows the conflict.
       localLimit: { name: `${name}/holders/${permits}/`, count: permits },
-      value: () => describeHolder(this.#sessions.client, this.#label, this.#limit),
+      value: () => describeHolder(client, this.#label, this.#limit),
       prepare: (session, deadline) => this.#checkBeforeJoining(session, deadline),
     };
   }
@@ -137,9 +140,7 @@ export class Semaphore extends Lockable {
   async #checkBeforeJoining(session: Session, deadline: WaitDeadline): Promise<void> {
     const holders = { prefix: holdersPrefix(this.name) };
     const key = sharedLimitKey(this.name);
-    const read = this.#sessions.client
-      .txn()
-      .then(op.list(holders, { codec: bytesCodec, limit: maxLookBack }), op.get(key, { codec: bytesCodec }));
+    const read = this.#sessions.client.txn().then(readOldest(holders), op.get(key, { codec: bytesCodec }));
     const { responses } = await retryInSession(session, deadline, (signal) => read.commit({ signal }));
     const { items } = responses[0]!;
     const shared = decodeSharedLimit(responses[1]?.value);
@@ -167,5 +168,7 @@ function checkedPermits(count: number, name: string): number {
   if (Number.isInteger(count) && count >= 1 && count <= maxPermits) return count;
   throw new InvalidArgumentError(`invalid ${name}: expected an integer from 1 to ${maxPermits}, got ${String(count)}`);
 }
+
+const sortableTime = ({ clock }: Client): string => Math.floor(clock.wallMs()).toString(16).padStart(11, "0");
 
 const holdersPrefix = (name: string): string => `${name}/holders/`;

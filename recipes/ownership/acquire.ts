@@ -99,11 +99,11 @@ class Acquisition {
   async #attempt(session: Session): Promise<Acquired | undefined> {
     const claim = this.#claim;
     const deadline = this.#deadline;
-    const place = claim.place(session.id);
-    const slot = await this.#takeSlot(session, claim.localLimit ?? { name: place.key, count: 1 });
+    const slot = await this.#takeSlot(session, claim.localLimit ?? { name: claim.place(session.id).key, count: 1 });
     if (slot === undefined) return undefined;
     const { queue, handoff } = slot;
-    const entry = (this.#entry = handoff?.entry ?? new QueueEntry(session, place, () => queue.leave()));
+    const entry = (this.#entry =
+      handoff?.entry ?? new QueueEntry(session, claim.place(session.id), () => queue.leave()));
     try {
       if (handoff !== undefined) return await this.#hold(handoff);
       // Join: create the key. There is no position if the lock is busy and the caller may not wait.
@@ -144,7 +144,7 @@ class Acquisition {
 
   async #waitLocally(session: Session, queue: LocalQueue<Acquired>): Promise<Acquired | undefined> {
     this.#hasWaitedLocally = true;
-    using scope = anySignal(session.signal, this.#deadline.over);
+    using scope = anySignal(session.ended, this.#deadline.over);
     return await queue.wait(scope, this.#claim.batchGroup);
   }
 

@@ -12,6 +12,7 @@ import {
   type TxnResult,
 } from "../../sdk/index.ts";
 import { onAbort } from "../../sdk/internal/abort.ts";
+import { bindContext } from "../../sdk/internal/async-context.ts";
 import type { Timer } from "../../sdk/internal/clock.ts";
 import type { Callback } from "../../sdk/internal/guarded-work.ts";
 import { checkCallOptions } from "../../sdk/internal/options.ts";
@@ -80,7 +81,10 @@ export abstract class Ownership implements AsyncDisposable {
     this.#sinceMs = this.client.clock.nowMs();
     this.#removeLocalHolder = addLocalHolder(this.client, kind, this.name);
     this.#watchTimer = this.client.clock.setTimer(watchDelayMs, () => void this.#watchKey(revision));
-    this.#stopListening = onAbort(this.session.signal, () => this.#check());
+    this.#stopListening = onAbort(
+      this.session.ended,
+      bindContext(() => this.#check()),
+    );
   }
 
   /**
@@ -138,7 +142,7 @@ export abstract class Ownership implements AsyncDisposable {
     if (lost !== undefined) throw lost;
   }
 
-  /** @internal Returns a condition for one txn, which no later holder satisfies. */
+  /** @internal Returns a condition for one txn. No later holder satisfies it, because a pending txn prevents a handoff. */
   ifOwner(): Compare {
     this.#pendingCommits++;
     return this.entry.isOwn();

@@ -8,7 +8,7 @@
 //   of its own requests has created. A late delete therefore matches no later entry, and no token is repeated.
 // - A waiter that gives up deletes its key, and returns only once the delete is confirmed or reported as unconfirmed.
 
-import { compare, type KeyValue, type ListResult, op, QuorateError } from "../../sdk/index.ts";
+import { compare, type KeyRange, type ListResult, op, QuorateError } from "../../sdk/index.ts";
 import { Canceler, type CancelSignal, raceAbort } from "../../sdk/internal/abort.ts";
 import { type WarningSource, warn, warnFor } from "../../sdk/internal/warn.ts";
 import { isUnconfirmed, reasonOf, unconfirmedError } from "../errors.ts";
@@ -19,7 +19,7 @@ import { deleteIfUnchanged } from "./orphan-key-cleaner.ts";
 import { type LocalLock, tryAcquireLocalLock } from "./session-keys.ts";
 import { retryInSession } from "./session-retry.ts";
 import { waitDelete } from "./wait-delete.ts";
-import { type Blockers, findBlockers, type KeyWithLease, lookBack, type WaiterSpec } from "./waiter-spec.ts";
+import { type Blockers, type KeyWithLease, lookBack, minLookBack, toBlockers, type WaiterSpec } from "./waiter-spec.ts";
 
 interface Position {
   /** Revision of the read. */
@@ -134,19 +134,23 @@ export class QueueEntry {
 
   async #join(deadline: WaitDeadline, isOnlyIfEmpty = false): Promise<Position | undefined> {
     const { client, id: leaseId } = this.session;
-    const nearest = this.#readWaiters(lookBack(this.#place));
+    const { waiters, checkWaiters } = this.#place;
+    const nearest = this.#readWaiters(minLookBack);
+    const oldest = checkWaiters === undefined ? [] : [readOldest(waiters)];
     const attempt = client
       .txn()
-      .if(compare(this.key).missing(), ...(isOnlyIfEmpty ? [compare(this.#place.waiters).missing()] : []))
-      .then(op.put(this.key, this.#value, { leaseId }), nearest)
+      .if(compare(this.key).missing(), ...(isOnlyIfEmpty ? [compare(waiters).missing()] : []))
+      .then(op.put(this.key, this.#value, { leaseId }), nearest, ...oldest)
       .else(op.get(this.key, { codec: anyValue }), nearest);
     const result = await this.#commitJoin(deadline, (signal) => attempt.commit({ signal }));
     if (result.succeeded) {
-      const [, { items: keys }] = result.responses;
+      const [, page, head] = result.responses;
+      const keys = page.items;
       this.#createRevision = result.revision;
       this.#checkOwnKey(keys);
+      checkWaiters?.(head!.items);
       this.session.emptyJoins = keys.every(({ key }) => key === this.key) ? this.session.emptyJoins + 1 : 0;
-      return { revision: result.revision, blockers: await this.#findBlockers(keys, deadline) };
+      return { revision: result.revision, blockers: await this.#findBlockers(page, minLookBack, deadline) };
     }
     const [own, { items: keys }] = result.responses;
     // Without the own key, `isOnlyIfEmpty` has failed. If the range holds only unrelated keys, join normally.
@@ -166,9 +170,9 @@ export class QueueEntry {
   /** Reads whether a semaphore is full, which avoids creating a key for a `tryAcquire` that would fail. */
   async #isFull(deadline: WaitDeadline): Promise<boolean> {
     const { client } = this.session;
-    const look = client.txn().then(this.#readWaiters(0));
-    const { responses, revision } = await retryInSession(this.session, deadline, (signal) => look.commit({ signal }));
-    return findBlockers(this.#place, responses[0]!.items, revision + 1n) !== undefined;
+    const look = client.txn().then(this.#readWaiters(minLookBack));
+    const { responses } = await retryInSession(this.session, deadline, (signal) => look.commit({ signal }));
+    return (await this.#findBlockers(responses[0]!, minLookBack, deadline)) !== undefined;
   }
 
   /** For a key that none of our requests can have created. Taking it would silently share the lock. */
@@ -204,7 +208,7 @@ export class QueueEntry {
    */
   async #waitInMember({ keyBytes, createRevision }: KeyWithLease, deadline: WaitDeadline) {
     const read = this.#positionRead().if(compare(keyBytes).createRevision("!=", createRevision));
-    using scope = anySignal(this.session.signal, deadline.over);
+    using scope = anySignal(this.session.ended, deadline.over);
     try {
       return await read.commitWaiting({ signal: scope, timeout: waitingReadTimeoutMs });
     } catch (error) {
@@ -236,10 +240,10 @@ export class QueueEntry {
     if (own?.createRevision !== this.#createRevision) {
       throw new QuorateError("REMOVED", `failed to acquire ${this.name}: key ${this.key} was deleted while waiting`);
     }
-    return { revision, blockers: await this.#findBlockers(ahead!.items, deadline) };
+    return { revision, blockers: await this.#findBlockers(ahead!, lookBack(this.#place), deadline) };
   }
 
-  /** Reads up to `limit` keys (0: all), newest first. Only a full read returns the leases that identify waiters. */
+  /** Reads up to `limit` keys, newest first. Only a full read returns the leases that identify waiters. */
   #readWaiters(limit: number, maxCreateRevision?: bigint) {
     const filter = maxCreateRevision === undefined ? {} : { createRevision: { max: maxCreateRevision } };
     return op.list(this.#place.waiters, { codec: anyValue, sort: newestFirst, limit, ...filter });
@@ -255,20 +259,32 @@ export class QueueEntry {
     );
   }
 
-  /** Finds the blocking keys, reading older pages as long as only unrelated keys are found. */
-  async #findBlockers(keys: readonly KeyValue<Uint8Array>[], deadline: WaitDeadline): Promise<Blockers | undefined> {
-    let pageSize = lookBack(this.#place);
-    for (let page = keys; ; ) {
-      warnOfData(this.session.client, this.#place, page);
-      this.#place.checkWaiters?.(page);
-      const found = findBlockers(this.#place, page, this.#createRevision);
+  /** Finds the blocking keys, given a read with the limit `firstSize`. Reads older pages as long as too few are found. */
+  async #findBlockers(
+    first: ListResult<Uint8Array>,
+    firstSize: number,
+    deadline: WaitDeadline,
+  ): Promise<Blockers | undefined> {
+    const place = this.#place;
+    const isOlder = (info: KeyWithLease) => this.#createRevision === 0n || info.createRevision < this.#createRevision;
+    // A count that ends at the limit, or one key later, may come from a server that stops counting there.
+    const isCounted = first.count > firstSize + 1;
+    const hasRoom = isCounted && first.count - first.items.filter((info) => !isOlder(info)).length < place.capacity;
+    let ahead: KeyWithLease[] = [];
+    let pageSize = firstSize;
+    for (let page = first.items; ; ) {
+      warnOfData(this.session.client, place, page);
+      place.checkWaiters?.(page);
+      ahead = ahead.concat(page.filter((info) => isOlder(info) && place.isWaiter(info)));
+      if (ahead.length >= place.capacity) return toBlockers(place, ahead);
       const last = page.at(-1);
-      const isAll = pageSize === 0 || page.length < pageSize || last === undefined || last.createRevision <= 1n;
-      if (found !== undefined || isAll) return found;
+      if (hasRoom || page.length < pageSize || last === undefined || last.createRevision <= 1n) return undefined;
       // Keys created by one transaction share a revision and can span pages, so the next page repeats that revision.
-      // Small pages grow too, because the server sorts the whole range for each one.
+      ahead = ahead.filter(({ createRevision }) => createRevision > last.createRevision);
+      // Small pages grow too, because etcd sorts the whole range for each one.
       const pageBytes = page.reduce((sum, { keyBytes, value }) => sum + keyBytes.length + value.length, 0);
       if (page[0]?.createRevision === last.createRevision || pageBytes < smallPageBytes) pageSize *= 2;
+      pageSize = Math.max(pageSize, lookBack(place));
       // Reading at the current revision is safe: older keys can be deleted, but no new key can have an older create
       // revision.
       const further = this.session.client.txn().then(this.#readWaiters(pageSize, last.createRevision));
@@ -281,8 +297,8 @@ export class QueueEntry {
    * Waits until enough blocking keys are deleted, or until the watch is inconclusive and the queue must be read again.
    */
   async #untilDeleted(blockers: Blockers, revision: bigint, deadline: WaitDeadline): Promise<void> {
-    const { client, signal } = this.session;
-    using scope = anySignal(signal, deadline.over);
+    const { client, ended } = this.session;
+    using scope = anySignal(ended, deadline.over);
     const departure = waitDelete(client, blockers, revision, { signal: scope.signal, ref: true });
     await awaitWatch(departure, deadline, scope.signal);
   }
@@ -367,7 +383,7 @@ export class QueueEntry {
   }
 
   async #delete(): Promise<KeyOutcome> {
-    const { client, id, signal } = this.session;
+    const { client, id, signal, ended } = this.session;
     this.session.throwIfLost();
     if (this.#createRevision === 0n) {
       const stored = await this.#readKey(signal);
@@ -381,7 +397,7 @@ export class QueueEntry {
       return isRetryable(error);
     };
     const retries = { action: `delete ${this.key}`, warn: warnFor(client, "QuorateLockWarning"), signal, shouldRetry };
-    const { succeeded } = await keepTrying(client, () => removal.commitUrgently({ signal }), retries);
+    const { succeeded } = await keepTrying(client, () => removal.commitUrgently({ signal: ended }), retries);
     // An earlier attempt with an unknown outcome may have deleted it.
     return succeeded || isUnanswered ? "present" : "absent";
   }
@@ -391,6 +407,10 @@ export class QueueEntry {
 const waitingReadTimeoutMs = 2000;
 const smallPageBytes = 64 * 1024;
 const newestFirst = { by: "createRevision", order: "descending" } as const;
+
+/** Reads the head of a wait queue. */
+export const readOldest = (waiters: KeyRange) =>
+  op.list(waiters, { codec: anyValue, sort: { by: "createRevision", order: "ascending" }, limit: minLookBack });
 
 const warned = new Set<string>();
 const maxWarned = 100;

@@ -16,7 +16,7 @@ export async function retryInSession<T>(
   call: (signal: CancelSignal) => Promise<T>,
   onUnknown: () => void = () => undefined,
 ): Promise<T> {
-  const scope = anySignal(session.signal, deadline.cleanupOver);
+  const scope = anySignal(session.ended, deadline.cleanupOver);
   const onFailure = (error: unknown): void => {
     if (isUnconfirmed(error)) onUnknown();
     throwIfNoLease(session, error);

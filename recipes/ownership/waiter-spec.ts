@@ -16,7 +16,7 @@ export interface WaiterSpec {
   readonly isWaiter: (info: KeyWithLease) => boolean;
   /** Maximum number of concurrent holders, including this one. */
   readonly capacity: number;
-  /** Receives each list of the keys in `waiters`, before it decides ownership. Throws to fail the acquisition. */
+  /** Receives the oldest keys in `waiters` and those just before the own. Throws to fail the acquisition. */
   readonly checkWaiters?: (keys: readonly KeyValue<Uint8Array>[]) => void;
 }
 
@@ -32,27 +32,25 @@ export interface Blockers {
   readonly predecessor?: KeyWithLease;
 }
 
-/** Number of keys read to find the predecessor. More are read only if the range contains unrelated keys. */
-export const maxLookBack = 8;
+/** Number of keys that a join reads. More are read only if the range contains unrelated keys, or a semaphore is full. */
+export const minLookBack = 8;
 
-/** Returns how many preceding keys to read; 0 means all, which a semaphore needs to count its holders. */
-export const lookBack = ({ capacity }: WaiterSpec): number => (capacity === 1 ? maxLookBack : 0);
+/** Returns how many preceding keys a waiter reads. With twice the capacity, it wakes up at most once before its turn. */
+export const lookBack = ({ capacity }: WaiterSpec): number => Math.max(minLookBack, Math.min(2 * capacity, 2 ** 31));
 
 /**
- * Returns the keys that block the waiter created at revision `token`, or `undefined` if there are none. `keys` must be
- * sorted by descending create revision.
+ * Returns what a waiter must wait for, given at least `capacity` of the contenders just before it, newest first.
  *
- * With capacity 1, only the immediate predecessor is watched, so that a release wakes a single waiter.
+ * With capacity 1, only the immediate predecessor is watched, so that a release wakes a single waiter. Otherwise the
+ * watch covers the smallest range that contains the keys.
  */
-export function findBlockers(place: WaiterSpec, keys: readonly KeyWithLease[], token: bigint): Blockers | undefined {
-  const ahead = keys.filter((info) => info.createRevision < token && place.isWaiter(info));
-  const [nearest] = ahead;
-  if (nearest === undefined || ahead.length < place.capacity) return undefined;
-  if (place.capacity === 1)
-    return { range: nearest.keyBytes, ahead: new Set([nearest.key]), count: 1, predecessor: nearest };
+export function toBlockers({ capacity }: WaiterSpec, ahead: readonly KeyWithLease[]): Blockers {
+  const nearest = ahead[0]!;
+  if (capacity === 1) return { range: nearest.keyBytes, ahead: new Set([nearest.key]), count: 1, predecessor: nearest };
+  const sorted = ahead.map(({ keyBytes }) => keyBytes).sort(Buffer.compare);
   return {
-    range: place.waiters,
+    range: { from: sorted[0]!, to: Uint8Array.from([...sorted.at(-1)!, 0]) },
     ahead: new Set(ahead.map(({ key }) => key)),
-    count: ahead.length - place.capacity + 1,
+    count: ahead.length - capacity + 1,
   };
 }

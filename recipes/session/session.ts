@@ -8,7 +8,7 @@ import {
   type SessionLostReason,
   type SessionOptions,
 } from "../../sdk/index.ts";
-import { type CancelSignal, createDeferred } from "../../sdk/internal/abort.ts";
+import { Canceler, type CancelSignal, createDeferred } from "../../sdk/internal/abort.ts";
 import { ContextEmitter, runDetached } from "../../sdk/internal/async-context.ts";
 import type { Clock } from "../../sdk/internal/clock.ts";
 import { brand } from "../../sdk/internal/copies.ts";
@@ -73,6 +73,8 @@ export class Session
   readonly client: Client;
   /** @internal The number of consecutive acquisitions that found their wait queue empty. */
   emptyJoins = 0;
+  /** @internal Aborts with {@link signal}, but is cheaper to listen to. Reading it does not check the deadline. */
+  readonly ended = new Canceler();
   readonly #lease: LeaseHandle;
   readonly #deadlineSignal = createDeadlineSignal(() => this.#check());
   #lost: SessionLostError | undefined;
@@ -229,6 +231,7 @@ export class Session
     this.#lost = lost;
     // Abort first, so that work under this session stops before any listener runs.
     this.#deadlineSignal.abort(lost);
+    this.ended.abort(lost);
     this.#report(reason === "released" ? "closed" : "lost");
     safeEmit(() => this.emit("close", reason === "released" ? undefined : lost));
     if (reason === "deadline" && this.#lease.lost?.stalledMs) warnOfStall(this.client, lost);

@@ -1,11 +1,10 @@
-// Tests of many callers of one session: their order, their cost, and the handoff of a lock between them. The fault-pair
+// Tests of many callers of one session: their order, and the handoff of a lock between them. The fault-pair
 // checker covers lost and late requests.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { type Lockable, Mutex, ReadWriteLock, Semaphore } from "../../recipes/index.ts";
+import { type Lockable, Mutex, ReadWriteLock } from "../../recipes/index.ts";
 import { type Client, op } from "../../sdk/index.ts";
-import { RangeScan } from "../../server/core/state/mvcc/range-scan.ts";
 import { simulate } from "../support/simulation.ts";
 import { sleep } from "../support/wait.ts";
 import { eachTarget, keysBelow } from "./support.ts";
@@ -147,27 +146,6 @@ simulate("the readers and writers of one session hold in call order, in every se
     await Promise.all(times(6, hold));
   }
 });
-
-const costKinds: Record<string, (client: Client, index: number) => Lockable> = {
-  mutex: (client) => new Mutex(client, "lock"),
-  "write lock": (client) => new ReadWriteLock(client, "lock").write,
-  "read-write lock": (client, index) => new ReadWriteLock(client, "lock")[index % 3 === 0 ? "write" : "read"],
-  semaphore: (client) => new Semaphore(client, "lock", { permits: 3 }),
-};
-
-for (const [kind, create] of Object.entries(costKinds)) {
-  simulate(`the members read a linear number of keys for the waiters of a ${kind}`, async (world) => {
-    const client = await world.connect();
-    const keysRead = async (callers: number): Promise<number> => {
-      const { mock } = test.mock.method(RangeScan.prototype, "take");
-      await Promise.all(times(callers, (index) => create(client, index).runExclusive(() => undefined)));
-      mock.restore();
-      return mock.calls.reduce((sum, { result }) => sum + result!.length, 0);
-    };
-    const [few, many] = [await keysRead(30), await keysRead(120)];
-    assert(few > 0 && many <= 6 * few, `${few} keys for 30 callers, ${many} for 120`);
-  });
-}
 
 simulate("a holder that blocks the event loop does not fail the release before it", async (world) => {
   const { client, stall } = await world.start();

@@ -166,9 +166,9 @@ export const recipeMutants: readonly RecipeMutant[] = [
   {
     name: "recipes/lease-from-keys-only-read",
     description: "Waiters are identified without lease IDs, as in etcd 3.7 keys-only reads, so a lock has two holders.",
-    file: "recipes/ownership/waiter-spec.ts",
-    line: "place.isWaiter(info));",
-    broken: "place.isWaiter({ ...info, leaseId: 0n }));",
+    file: "recipes/ownership/queue-entry.ts",
+    line: "isOlder(info) && place.isWaiter(info)",
+    broken: "isOlder(info) && place.isWaiter({ ...info, leaseId: 0n })",
     killedBy: ["exclusion", "a mutex has one holder"],
   },
   {
@@ -342,8 +342,8 @@ export const recipeMutants: readonly RecipeMutant[] = [
   {
     name: "recipes/limits-not-compared",
     description: "Callers that join a semaphore at the same time hold it with different limits.",
-    file: "recipes/ownership/queue-entry.ts",
-    line: "this.#place.checkWaiters?.(page);",
+    file: "recipes/lock/semaphore.ts",
+    line: "checkWaiters: (keys) => this.#checkLimits(keys),",
     broken: "",
     killedBy: ["shared-locks", "of two concurrent callers with different limits"],
   },
@@ -482,6 +482,14 @@ export const recipeMutants: readonly RecipeMutant[] = [
     line: " || this.#usedSlots > 0) return;",
     broken: ") return;",
     killedBy: "kv",
+  },
+  {
+    name: "recipes/count-admits-too-many",
+    description: "A caller takes a permit although the count of the keys shows no free one.",
+    file: "recipes/ownership/queue-entry.ts",
+    line: ".length < place.capacity;",
+    broken: ".length <= place.capacity;",
+    killedBy: ["semaphore-model", "a semaphore of 10 admits"],
   },
   {
     name: "recipes/one-permit-too-many",
