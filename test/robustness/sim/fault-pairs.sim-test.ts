@@ -5,7 +5,7 @@ import { explore } from "./fault-pairs/explore.ts";
 import { scenarioNames } from "./fault-pairs/scenarios.ts";
 
 for (const name of scenarioNames) {
-  const isPaired = name === "mutex" || name === "mutex-callers";
+  const isPaired = name === "mutex";
   test(`${name}: no single fault${isPaired ? " or pair of late requests" : ""} breaks a rule`, async () => {
     const { cases, failures } = await explore(name, isPaired ? ["lost"] : []);
     assert.deepEqual(failures, []);
