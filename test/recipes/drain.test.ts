@@ -6,6 +6,7 @@ import { test } from "node:test";
 import { type InstanceRequestResult, type RegistrationState, Registry } from "../../recipes/index.ts";
 import type { CallOptions } from "../../sdk/index.ts";
 import { QuorateError } from "../../sdk/index.ts";
+import { simulate } from "../support/simulation.ts";
 import { waitFor } from "../support/wait.ts";
 import { eachTarget, keysBelow } from "./support.ts";
 
@@ -25,40 +26,6 @@ async function onceSent(
 }
 
 eachTarget((world) => {
-  test("a remotely drained instance stays deregistered until it is resumed", async () => {
-    const [owner, other] = [await world.connect(), await world.connect()];
-    const service = `${world.prefix()}s`;
-    const registry = new Registry(other);
-    await using registration = await new Registry(owner).register({
-      service,
-      address: "a:1",
-      metadata: { version: 1 },
-    });
-    const states: RegistrationState[] = [];
-    registration.on("state", (state) => states.push(state));
-    const [instance] = await registry.inspect(service);
-    await using resolver = await registry.resolve(service);
-    assert.equal(await registry.drain(instance!), "done");
-    // Removed immediately although it was the last instance: a drain is not an outage.
-    await waitFor("resolvers have left it", () => resolver.endpoints.length === 0);
-    assert.deepEqual([registration.state, await other.kv.get(registration.key)], ["drained", undefined]);
-    assert.deepEqual(
-      (await registry.inspect(service)).map(({ state }) => state),
-      ["drained"],
-    );
-    // An update does not register it again.
-    await registration.update({ metadata: { version: 2 } });
-    assert.equal(await registry.drain(instance!), "done");
-    assert.equal(await other.kv.get(registration.key), undefined);
-
-    assert.equal(await registry.resume(instance!), "done");
-    await waitFor("it is listed", () => resolver.endpoints[0]?.address === "a:1");
-    assert.deepEqual(resolver.endpoints[0]?.metadata, { version: 2 });
-    assert.equal(await registry.resume(instance!), "done", "asking twice changes nothing");
-    await waitFor("it knows", () => registration.state === "registered");
-    assert.deepEqual([states[0], states.at(-1)], ["drained", "registered"]);
-  });
-
   test("resolvers skip an unresponsive drained instance, and a closed one cannot be resumed", async () => {
     const client = await world.connect();
     const service = `${world.prefix()}s`;
@@ -137,4 +104,39 @@ eachTarget((world) => {
     await waitFor("resolvers have left it", () => resolver.endpoints.length === 0);
     assert.deepEqual([await registry.drain(instance!), await registry.resume(instance!)], ["notFound", "notFound"]);
   });
+});
+
+// In virtual time, because an instance has 3 s to confirm by default.
+simulate("a remotely drained instance stays deregistered until it is resumed", async (world) => {
+  const [owner, other] = [await world.connect(), await world.connect()];
+  const service = "s";
+  const registry = new Registry(other);
+  await using registration = await new Registry(owner).register({
+    service,
+    address: "a:1",
+    metadata: { version: 1 },
+  });
+  const states: RegistrationState[] = [];
+  registration.on("state", (state) => states.push(state));
+  const [instance] = await registry.inspect(service);
+  await using resolver = await registry.resolve(service);
+  assert.equal(await registry.drain(instance!), "done");
+  // Removed immediately although it was the last instance: a drain is not an outage.
+  await waitFor("resolvers have left it", () => resolver.endpoints.length === 0);
+  assert.deepEqual([registration.state, await other.kv.get(registration.key)], ["drained", undefined]);
+  assert.deepEqual(
+    (await registry.inspect(service)).map(({ state }) => state),
+    ["drained"],
+  );
+  // An update does not register it again.
+  await registration.update({ metadata: { version: 2 } });
+  assert.equal(await registry.drain(instance!), "done");
+  assert.equal(await other.kv.get(registration.key), undefined);
+
+  assert.equal(await registry.resume(instance!), "done");
+  await waitFor("it is listed", () => resolver.endpoints[0]?.address === "a:1");
+  assert.deepEqual(resolver.endpoints[0]?.metadata, { version: 2 });
+  assert.equal(await registry.resume(instance!), "done", "asking twice changes nothing");
+  await waitFor("it knows", () => registration.state === "registered");
+  assert.deepEqual([states[0], states.at(-1)], ["drained", "registered"]);
 });
