@@ -43,6 +43,14 @@ eachTarget((world) => {
     });
   }
 
+  test("a client that closes during its first take leaves no keys", async () => {
+    const [client, observer, prefix] = [await world.connect(), await world.connect(), world.prefix()];
+    const taking = assert.rejects(open(client, `${prefix}q`).take());
+    await waitFor("the consumer waits", () => client.inspect().watches.length > 0);
+    await Promise.all([taking, client.close(longTimeout)]);
+    assert.deepEqual(await keysBelow(observer, prefix), []);
+  });
+
   /** Returns a function that sends a copy of the cleanup transaction of a queue. */
   async function recordCleanup(sender: Client, name: string): Promise<() => Promise<boolean>> {
     let last: wire.TxnRequest;

@@ -218,6 +218,8 @@ export class Fetcher {
       const session = await sessions.get(deadline.signal, deadline.onError);
       const present = [...this.#takers];
       const layout = await this.#openLayout(deadline);
+      // Opening may have created the marker, and a closing client accepts no new cleanup.
+      cleanUpSoon(this.#context);
       const sleepMs = await this.#fetch(layout, session, deadline).catch((error) =>
         this.#freeQuota(error, layout, deadline),
       );
