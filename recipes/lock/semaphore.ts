@@ -3,6 +3,7 @@
 // The time keeps neighbors in the queue close in key order, so that a waiter watches a narrow range. A wrong clock only
 // widens that range. Each key also holds its contender's limit; see permit-limit.ts.
 
+import { inspect } from "node:util";
 import {
   bytesCodec,
   type CallOptions,
@@ -41,7 +42,7 @@ export interface SemaphoreOptions extends LockOptions {
   readonly permits: number;
   /**
    * The limit of the instances that are being replaced. Set it to change the limit in a rolling deploy: old and new
-   * instances then share the semaphore, and the larger of the two limits applies until the old ones have stopped.
+   * instances then share the semaphore, and each applies its own limit.
    * Default: none; a different limit is rejected with `CONFLICT`.
    */
   readonly previousPermits?: number | undefined;
@@ -56,7 +57,7 @@ const maxPermits = 2 ** 31 - 1;
  * Like a lock, a permit expires with its session. A paused holder may still be running after its permit has passed to a
  * waiter, so the limit can be exceeded briefly. Use {@link HeldLock.commit} for writes that must not happen then.
  *
- * Acquisition rejects with `CONFLICT` if a current holder or waiter has a different limit. An unused semaphore has no keys.
+ * Acquisition rejects with `CONFLICT` if the current holders or waiters have a different limit. An unused semaphore has no keys.
  *
  * @example
  * const exports = new Semaphore(client, "semaphores/exports", { permits: 3 });
@@ -101,9 +102,16 @@ export class Semaphore extends Lockable {
     readonly waiters: readonly LockContender[];
   }> {
     const { revision, items } = await listQueue(this.#sessions.client, holdersPrefix(this.name), options);
-    const contenders = items.filter((kv) => this.#isContender(kv)).map((kv) => toLockContender(toContender(kv)));
+    const contenders = items.filter((kv) => this.#isContender(kv));
     const { permits } = this;
-    return { revision, permits, holders: contenders.slice(0, permits), waiters: contenders.slice(permits) };
+    const holders: LockContender[] = [];
+    const waiters: LockContender[] = [];
+    for (const [ahead, kv] of contenders.entries()) {
+      // Limits differ during a rolling deploy.
+      const limit = decodeLimit(Buffer.from(kv.value))?.permits ?? permits;
+      (ahead < limit ? holders : waiters).push(toLockContender(toContender(kv)));
+    }
+    return { revision, permits, holders, waiters };
   }
 
   #isContender(info: KeyWithLease): boolean {
@@ -166,7 +174,7 @@ export class Semaphore extends Lockable {
 
 function checkedPermits(count: number, name: string): number {
   if (Number.isInteger(count) && count >= 1 && count <= maxPermits) return count;
-  throw new InvalidArgumentError(`invalid ${name}: expected an integer from 1 to ${maxPermits}, got ${String(count)}`);
+  throw new InvalidArgumentError(`invalid ${name}: expected an integer from 1 to ${maxPermits}, got ${inspect(count)}`);
 }
 
 const sortableTime = ({ clock }: Client): string => Math.floor(clock.wallMs()).toString(16).padStart(11, "0");

@@ -136,6 +136,7 @@ export class QueueEntry {
     const { client, id: leaseId } = this.session;
     const { waiters, checkWaiters } = this.#place;
     const nearest = this.#readWaiters(minLookBack);
+    // The nearest keys alone might all belong to callers that are about to fail the same check.
     const oldest = checkWaiters === undefined ? [] : [readOldest(waiters)];
     const attempt = client
       .txn()
@@ -237,10 +238,12 @@ export class QueueEntry {
     revision: bigint,
     deadline: WaitDeadline,
   ): Promise<Position> {
-    if (own?.createRevision !== this.#createRevision) {
-      throw new QuorateError("REMOVED", `failed to acquire ${this.name}: key ${this.key} was deleted while waiting`);
-    }
+    if (own?.createRevision !== this.#createRevision) throw this.#removedError();
     return { revision, blockers: await this.#findBlockers(ahead!, lookBack(this.#place), deadline) };
+  }
+
+  #removedError(): QuorateError {
+    return new QuorateError("REMOVED", `failed to acquire ${this.name}: key ${this.key} was deleted while waiting`);
   }
 
   /** Reads up to `limit` keys, newest first. Only a full read returns the leases that identify waiters. */
@@ -287,9 +290,10 @@ export class QueueEntry {
       pageSize = Math.max(pageSize, lookBack(place));
       // Reading at the current revision is safe: older keys can be deleted, but no new key can have an older create
       // revision.
-      const further = this.session.client.txn().then(this.#readWaiters(pageSize, last.createRevision));
-      const { responses } = await retryInSession(this.session, deadline, (signal) => further.commit({ signal }));
-      page = responses[0]!.items;
+      const further = this.session.client.txn().if(this.isOwn()).then(this.#readWaiters(pageSize, last.createRevision));
+      const result = await retryInSession(this.session, deadline, (signal) => further.commit({ signal }));
+      if (!result.succeeded) throw this.#removedError();
+      page = result.responses[0].items;
     }
   }
 

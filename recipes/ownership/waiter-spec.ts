@@ -32,10 +32,10 @@ export interface Blockers {
   readonly predecessor?: KeyWithLease;
 }
 
-/** Number of keys that a join reads. More are read only if the range contains unrelated keys, or a semaphore is full. */
+/** Number of keys that a join reads. More are read only if these and the count leave its position open. */
 export const minLookBack = 8;
 
-/** Returns how many preceding keys a waiter reads. With twice the capacity, it wakes up at most once before its turn. */
+/** Returns how many preceding keys a waiter reads. With twice the capacity, releases wake it at most once in vain. */
 export const lookBack = ({ capacity }: WaiterSpec): number => Math.max(minLookBack, Math.min(2 * capacity, 2 ** 31));
 
 /**

@@ -7,6 +7,7 @@ import { type HeldLock, openSession, Semaphore } from "../../recipes/index.ts";
 import { op } from "../../sdk/index.ts";
 import { createRandom } from "../../server/lib/random.ts";
 import { seedFromEnvironment } from "../support/seed.ts";
+import { simulate } from "../support/simulation.ts";
 import { waitFor } from "../support/wait.ts";
 import { eachTarget, keysBelow } from "./support.ts";
 
@@ -79,4 +80,20 @@ eachTarget((world) => {
     );
     assert.equal(new Set(limits.filter((_, index) => results[index]!.status === "fulfilled")).size, 1);
   });
+});
+
+simulate("a waiter whose key is deleted after its join gets no permit, with any limit", async (world) => {
+  const [{ client, faults }, other] = [await world.start(), await world.connect()];
+  for (let permits = 1; permits <= 18; permits++) {
+    const name = `semaphore${permits}`;
+    const held: HeldLock[] = [];
+    while (held.length < permits) held.push(await new Semaphore(other, name, { permits }).acquire());
+    const join = faults.holdResponse("KV/Txn");
+    const acquiring = assert.rejects(new Semaphore(client, name, { permits }).acquire(), { code: "REMOVED" });
+    await join.reached;
+    const { waiters } = await new Semaphore(other, name, { permits }).inspect();
+    await other.kv.delete(waiters[0]!.key);
+    await held[0]!.release();
+    await Promise.all([join.release(), acquiring]);
+  }
 });

@@ -79,6 +79,14 @@ eachTarget((world) => {
     await (await new Semaphore(client, name, { permits: 3 }).acquire()).release();
   });
 
+  test("inspect applies the limit of each contender while the limit changes", async () => {
+    const [client, name] = [await world.connect(), `${world.prefix()}exports`];
+    const old = new Semaphore(client, name, { permits: 2 });
+    await Promise.all([old.acquire(), old.acquire()]);
+    const { holders, waiters } = await new Semaphore(client, name, { permits: 1, previousPermits: 2 }).inspect();
+    assert.deepEqual([holders.length, waiters.length], [2, 0]);
+  });
+
   // Each contender's key holds the limit. A leased key for it would expire with one of several holders.
   test("a semaphore leaves no key after a release or a crash, nor does a double barrier after a release", async () => {
     const client = await world.connect();

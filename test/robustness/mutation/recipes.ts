@@ -492,6 +492,14 @@ export const recipeMutants: readonly RecipeMutant[] = [
     killedBy: ["semaphore-model", "a semaphore of 10 admits"],
   },
   {
+    name: "recipes/page-ignores-own-key",
+    description: "A waiter whose key was deleted between two pages of the queue gets a permit.",
+    file: "recipes/ownership/queue-entry.ts",
+    line: "if (!result.succeeded) throw this.#removedError();",
+    broken: "if (!result.succeeded) return undefined;",
+    killedBy: ["semaphore-model", "a waiter whose key is deleted"],
+  },
+  {
     name: "recipes/one-permit-too-many",
     description: "A semaphore admits one more holder than it has permits.",
     file: "recipes/lock/semaphore.ts",

@@ -1,8 +1,8 @@
 // Keeps the keys of long wait queues in the order of their creation. Every waiter reads the few keys that were created just
 // before its own, so scanning the queue each time would make a contended lock quadratic.
 //
-// An entry mirrors its range of the `current` table, because every write reports here. Which ranges are cached differs
-// between members, so the cache may serve responses only, and never a comparison or a write.
+// An entry mirrors its range of the `current` table, because every `WriteTxn` reports here. Which ranges are cached
+// differs between members, so the cache may serve responses only, and never a comparison or a write.
 import { type KeyInterval, rangeIncludes } from "../key-range.ts";
 import type { KeyVersion } from "./record.ts";
 
