@@ -71,7 +71,12 @@ export class Actor {
   get sessionListeners(): number {
     return [...this.sessions]
       .filter(({ signal }) => !signal.aborted)
-      .flatMap((open) => [getEventListeners(open.signal, "abort"), open.listeners("state"), open.listeners("close")])
+      .flatMap((open) => [
+        getEventListeners(open.signal, "abort"),
+        open.listeners("state"),
+        open.listeners("close"),
+        [...(open.ended.callbacks ?? [])],
+      ])
       .flat().length;
   }
 

@@ -117,8 +117,12 @@ async function expectNothing(
 ): Promise<void> {
   const isClean = (): boolean => injector.outages.length === 0 && Object.values(count()).every((excess) => excess <= 0);
   const startMs = stage.nowMs;
-  do await stage.sleep(Math.min(10 + stage.nowMs - startMs, 700));
-  while (!isClean() && stage.nowMs < startMs + withinMs);
+  let endMs = startMs + withinMs;
+  do {
+    await stage.sleep(Math.min(10 + stage.nowMs - startMs, 700));
+    // A client must keep retrying during an outage, so its time for the cleanup starts afterwards.
+    if (injector.outages.length > 0) endMs = stage.nowMs + withinMs;
+  } while (!isClean() && stage.nowMs < endMs);
   stage.log?.(
     `${stage.watchers} watchers, timers of [${[...subject.timers].map(({ delayMs }) => Math.round(delayMs))}] ms`,
   );
