@@ -40,11 +40,11 @@ async function plugin(app: FastifyInstance, options: ServiceOptions<DeclaredConf
     app.addHook("onReady", async () => resolve());
     app.addHook("onClose", async () => resolve());
   });
-  service.attachApplication(async () => {
+  service.shutdownSequence.stopApplication = async () => {
     // Closing an app whose plugins are still loading would never finish, so a signal lets the startup end first.
     await service.shutdownSequence.waitUntilCutoff(startupEnded);
     await app.close();
-  });
+  };
   app.addHook("onReady", async () => {
     // `preClose` is too late for the drain: Fastify already responds with 503 then. This hook is added after Fastify's
     // own, and therefore runs before it.

@@ -85,7 +85,7 @@ class Lifecycle implements OnApplicationBootstrap, OnModuleDestroy {
     this.#options = options;
     this.#host = host;
     this.#discovery = discovery;
-    service.attachApplication((signal) => this.#closeApplication(signal));
+    service.shutdownSequence.stopApplication = (signal) => this.#closeApplication(signal);
     // Not in a startup hook, because the transports of a hybrid application handle messages before those have run. The
     // registry was added in the course of NestJS 11.
     modules.getRpcTargetRegistry?.<Transport>().subscribe((transport) => {
@@ -272,7 +272,7 @@ const fromService = (provide: FactoryProvider["provide"], pick: (service: Quorat
  *
  * It registers the instance once the application or microservice listens. `app.close()` deregisters, drains and waits for jobs and lock
  * callbacks before any other shutdown hook runs, and closes the client after the server has stopped. SIGTERM and SIGINT
- * close the application and exit. If the registration fails
+ * close the application and exit, unless it handles them itself. If the registration fails
  * permanently, the HTTP server emits `error`, which ends the process unless it is handled.
  */
 // biome-ignore lint/complexity/noStaticOnlyClass: NestJS modules are classes

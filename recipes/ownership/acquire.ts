@@ -2,6 +2,7 @@
 
 import type { CallOptions } from "../../sdk/index.ts";
 import { keepProcessAlive, sleep } from "../../sdk/internal/clock.ts";
+import { startStandingWait } from "../../sdk/internal/standing-waits.ts";
 import { isDenied } from "../../sdk/internal.ts";
 import { ownershipChannel } from "../diagnostics.ts";
 import { type OwnershipKind, waitTimeoutError } from "../errors.ts";
@@ -82,7 +83,7 @@ class Acquisition {
   async run(): Promise<Acquired | undefined> {
     const claim = this.#claim;
     const startMs = claim.sessions.client.clock.nowMs();
-    const processRef = keepProcessAlive();
+    const processRef = claim.kind === "election" ? startStandingWait() : keepProcessAlive();
     try {
       const acquired = await withSession(claim, this.#deadline, (session) => this.#attempt(session));
       if (acquired !== undefined) publish(claim, "held", acquired.token, startMs, undefined);

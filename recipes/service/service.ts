@@ -35,7 +35,7 @@ import { Registry, type RegistryOptions } from "../registry/registry.ts";
 import { configuredAddress, detectAddress, isComplete, remoteHosts } from "./detect-address.ts";
 import { processGuard } from "./process-guard.ts";
 import { Shutdown, toDrainDelayMs } from "./shutdown.ts";
-import { SignalHandler, type StopApplication } from "./signal-handler.ts";
+import { defaultSignals, type SignaledService, signalHandler } from "./signal-handler.ts";
 import { Connections, closeAhead, ShutdownStep, type Stoppable, secondaryServersOf } from "./stoppable.ts";
 
 /** Options of {@link connectService}, the NestJS module and the Fastify plugin. `T` is the type of the configuration. */
@@ -71,12 +71,17 @@ export interface ServiceOptions<T = unknown>
    * Time limit of the whole shutdown. When a fifth of it is left, or 5 s if that is less, the remaining connections are
    * closed and the signals of running callbacks abort; the exit code is then 1. Default: `"25s"`, below the 30 s after
    * which Kubernetes sends SIGKILL. `Infinity` sets no limit.
+   *
+   * The application's own signal handler is not cut off: after this time, only the server, the callbacks of leaders and the
+   * resources are stopped, or the framework is closed.
    */
   readonly gracePeriod?: Duration | undefined;
   /**
-   * Signals that shut the service down and exit the process. A second signal exits at once, unless it follows within
-   * 500 ms. With `[]`, the application handles them and closes the service or its framework. Default: `SIGTERM` and
-   * `SIGINT`.
+   * Signals that shut the service down and exit the process, even if they have other listeners. A second signal exits at
+   * once, unless it follows within 500 ms. With `[]`, the application closes the service or its framework.
+   *
+   * Default: `SIGTERM` and `SIGINT`, but another listener gets the signal after the drain and owns the exit. Without
+   * another listener, nodemon's `SIGUSR2` releases the locks before it ends the process.
    */
   readonly signals?: readonly NodeJS.Signals[] | undefined;
   /** Receives the messages of the client and of all its recipes. Default: the framework's logger, or process warnings. */
@@ -139,7 +144,7 @@ export class QuorateService<T = unknown>
   readonly #options: ServiceOptions<T>;
   readonly #config: Config<T> | undefined;
   readonly #shutdown: Shutdown;
-  readonly #signalHandler: SignalHandler;
+  readonly #signaled: SignaledService;
   #state: ServiceState = "running";
   readonly #stopping = new AbortController();
   /** Aborts when the instance must no longer be registered. Replaced when its server listens again. */
@@ -160,7 +165,7 @@ export class QuorateService<T = unknown>
   constructor(client: Client, config: Config<T> | undefined, options: ServiceOptions<T>);
   constructor(client: Client, config: Config<T> | undefined, options: ServiceOptions<T>) {
     super();
-    const { cacheDir, name, drainDelay, gracePeriod = "25s", signals = ["SIGTERM", "SIGINT"] } = options;
+    const { cacheDir, name, drainDelay, gracePeriod = "25s", signals } = options;
     this.client = client;
     this.registry = new Registry(client, { cacheDir });
     this.fetch = this.registry.createFetch(options.fetch);
@@ -181,7 +186,13 @@ export class QuorateService<T = unknown>
       },
       onState: (state) => this.#setState(state),
     });
-    this.#signalHandler = new SignalHandler(this.#shutdown, signals, () => this.#isScript());
+    this.#signaled = {
+      shutdown: this.#shutdown,
+      signals: signals ?? defaultSignals,
+      ownsExit: signals !== undefined,
+      isScript: () => this.#isScript(),
+    };
+    signalHandler().add(this.#signaled);
     if (name === undefined) return;
     const text = `${name} is not registered yet, because no server is listening; call serve(), or the framework's listen()`;
     this.#reminder = this.client.clock.setTimer(reminderDelayMs, () => warn(client, "QuorateServiceWarning", text));
@@ -262,8 +273,7 @@ export class QuorateService<T = unknown>
    *
    * - A Node.js server is registered once it listens, and deregistered while it is closed.
    * - `{ port, server }` is for any other server that already listens, such as that of grpc-js or `Bun.serve`.
-   * - `{ port }` is for a host that stops its own server on a signal and then calls `process.exit`, such as Next.js. Its
-   *   signal listeners are called after the drain, and its exit is delayed until the shutdown has ended.
+   * - `{ port }` is for a host that stops its own server on a signal, such as Next.js, Nitro or SvelteKit.
    *
    * Resolves when the instance is registered or the shutdown has started. Keeps trying while the cluster is unavailable
    * or the health check fails, since the server is useful as soon as that changes.
@@ -280,7 +290,7 @@ export class QuorateService<T = unknown>
   async #serveNodeServer(server: Server): Promise<void> {
     if (typeof server.address !== "function") throw invalidServerError();
     this.#claimServer();
-    this.#shutdown.workers.unshift(new ShutdownStep(server, "the server"));
+    this.#shutdown.addServer(server);
     this.#followServer(server, (error) => server.emit("error", error));
     const { signal } = this.#leaving;
     try {
@@ -302,7 +312,9 @@ export class QuorateService<T = unknown>
       throw new InvalidArgumentError(`invalid port: expected the port that the server listens on, got ${port}`);
     }
     this.#claimServer();
-    this.#shutdown.workers.unshift(new ShutdownStep(server ?? this.#signalHandler.takeOverHost(), "the server"));
+    // Only the host can finish the requests of its server.
+    if (server === undefined) this.#signaled.ownsExit = false;
+    else this.#shutdown.addServer(server);
     await this.#register({ address: "", family: "", port });
   }
 
@@ -363,11 +375,6 @@ export class QuorateService<T = unknown>
     return address !== undefined && isComplete(address);
   }
 
-  /** @internal Sets how a signal closes the framework, whose hooks call {@link drain} and {@link close}. */
-  attachApplication(stop: StopApplication): void {
-    this.#signalHandler.stopApplication = stop;
-  }
-
   /** @internal The part of the shutdown that precedes stopping a framework's server. Idempotent; never rejects. */
   drain(): Promise<void> {
     return this.#shutdown.drain();
@@ -380,10 +387,11 @@ export class QuorateService<T = unknown>
 
   #setState(state: ServiceState): void {
     const previous = this.#state;
+    if (state === previous) return;
     this.#state = state;
     if (state === "draining") processGuard().watch(this.#shutdown);
     if (state === "stopping") this.#stopping.abort();
-    if (state === "closed") this.#signalHandler.remove();
+    if (state === "closed") signalHandler().remove(this.#signaled);
     safeEmit(() => this.emit("state", state, previous));
     if (state === "closed") safeEmit(() => this.emit("close", this.#shutdownError()));
   }

@@ -1,17 +1,16 @@
 // The shutdown sequence of a service, whether a signal, `close()` or a framework starts it. It works without the cluster
 // and ends within the grace period.
 
-import { once } from "node:events";
 import { type Client, ClosedError, type Duration } from "../../sdk/index.ts";
 import { createDeferred, raceAbort } from "../../sdk/internal/abort.ts";
-import { keepProcessAlive, sleep, systemClock, type Timer } from "../../sdk/internal/clock.ts";
+import { keepProcessAlive, sleep, systemClock, type Timer, waitAtMost } from "../../sdk/internal/clock.ts";
 import type { Job, Registered, WorkGroup } from "../../sdk/internal/guarded-work.ts";
 import { warn } from "../../sdk/internal/warn.ts";
 import { toMs } from "../../sdk/internal.ts";
 import { reasonOf } from "../errors.ts";
 import { cleanupTimeoutMs } from "../internal/waiting.ts";
 import { pm2KillTimeoutMs, withinPm2Limit } from "./pm2.ts";
-import type { Connections, ShutdownStep } from "./stoppable.ts";
+import { type Connections, closeAhead, ShutdownStep, type Stoppable } from "./stoppable.ts";
 
 const defaultDrainDelayMs = 2000;
 /** The end of the grace period is reserved for interrupted work, hooks and resources: this share, up to this limit. */
@@ -20,6 +19,9 @@ const reserve = { share: 0.2, maxMs: 5000 } as const;
 const serverLimitMarginMs = 50;
 /** When a slow shutdown reports its pending steps, in case the process is killed before the grace period ends. */
 const progressAfterMs = 8000;
+/** How long a signal waits for the cluster to confirm crash detection, and a restart for the release of the locks. */
+const lastCallTimeoutMs = 500;
+const cutoffReason = "the grace period of the shutdown is ending";
 
 const pm2Advice = (killTimeoutMs: number): string =>
   `PM2 kills the process ${killTimeoutMs} ms after its stop signal; raise its kill_timeout`;
@@ -62,6 +64,9 @@ export interface ShutdownPlan {
  *
  * At the cutoff, shortly before the grace period ends, connections are closed and callbacks are interrupted. From then
  * on, each step gets half of the remaining time, so that one that hangs leaves time for the following ones.
+ *
+ * If the application handles the signal, {@link handOver} comes first, and the rest follows when the application has
+ * finished. Each of the two has the grace period, and the time between them has no limit.
  */
 export class Shutdown {
   /**
@@ -69,6 +74,10 @@ export class Shutdown {
    * no longer listens when a worker closes connections whose clients would reconnect.
    */
   readonly workers: ShutdownStep[] = [];
+  /** The one of the workers that was passed to `serve`. */
+  #server: ShutdownStep | undefined;
+  /** Closes the framework after the drain. Its hooks call {@link drain} and {@link close}. */
+  stopApplication: ((signal: NodeJS.Signals) => Promise<unknown>) | undefined;
   /** Closed in this order. */
   readonly resources: ShutdownStep[] = [];
   /** The connections of each server that a framework stops. */
@@ -82,19 +91,19 @@ export class Shutdown {
   readonly failures: string[] = [];
   /** Once this is set, a new resource would not be closed. */
   isClosingResources = false;
-  hasEnded = false;
+  #phase: "idle" | "handingOver" | "handedOver" | "closing" | "closed" = "idle";
   readonly #plan: ShutdownPlan;
   readonly #work: WorkGroup;
   readonly #pending = new Set<{ readonly label: string }>();
-  /** The jobs and callbacks that have had their step. One that outlasted it does not get another. */
+  /** What has had its step. A job or callback that outlasted it does not get another. */
   readonly #awaited = new WeakSet<object>();
-  readonly #cutoff = new AbortController();
-  readonly #untilCutoff = once(this.#cutoff.signal, "abort");
+  #cutoff = new AbortController();
   readonly #deregistered = createDeferred<void>();
   #timers: readonly Timer[] = [];
   #reserveMs = 0;
   #cutoffAtMs = 0;
   #deadlineAtMs = 0;
+  #handedOver: Promise<void> | undefined;
   #drained: Promise<void> | undefined;
   #serversClosed: Promise<unknown> | undefined;
   #closed: Promise<void> | undefined;
@@ -102,6 +111,52 @@ export class Shutdown {
   constructor(plan: ShutdownPlan) {
     this.#plan = plan;
     this.#work = plan.client.work.group;
+  }
+
+  addServer(server: Stoppable): void {
+    this.#server = new ShutdownStep(server, "the server");
+    this.workers.unshift(this.#server);
+  }
+
+  get isRunning(): boolean {
+    return this.#phase === "handingOver" || this.#phase === "closing";
+  }
+
+  /** Whether there is a server or a framework that, as far as can be seen, the application has not stopped. */
+  get isServing(): boolean {
+    const hasOpenServer = this.#server !== undefined && this.#server.server?.listening !== false;
+    return this.#drained === undefined && (hasOpenServer || this.stopApplication !== undefined);
+  }
+
+  /**
+   * Prepares for the application's own shutdown: runs part 1, and stops the workers and jobs. The server, the callbacks,
+   * the resources and the client continue, because the application may need them. Never rejects.
+   */
+  handOver(signal: NodeJS.Signals): Promise<void> {
+    if (this.#drained !== undefined) return this.#deregistered.promise;
+    return (this.#handedOver ??= Promise.resolve().then(() => this.#handOver(signal)));
+  }
+
+  /** Runs the whole sequence, and closes the framework within it. Never rejects. */
+  async closeApplication(signal: NodeJS.Signals): Promise<void> {
+    await this.drain();
+    await this.step("the application", async () => this.stopApplication?.(signal));
+    await this.close();
+  }
+
+  /** For an immediate exit. Crash detection frees the locks of a callback that does not return in time. */
+  async releaseLocks(): Promise<void> {
+    await this.#work.detectExit(lastCallTimeoutMs);
+    await this.#plan.client.close({ timeout: lastCallTimeoutMs }).catch((error) => this.warn(reasonOf(error)));
+  }
+
+  /** For the application's `process.exit`, in which only synchronous code runs. Returns a message for each resource. */
+  abandonResources(): string[] {
+    if (this.#phase !== "handedOver") return [];
+    return this.#claim(this.resources).map((resource) => {
+      void resource.stop();
+      return `the application exits without waiting for ${resource.label}; await the service's close() before it exits`;
+    });
   }
 
   /** Runs parts 1 and 2. A caller for which part 2 waits is resumed after part 1. Never rejects. */
@@ -125,7 +180,7 @@ export class Shutdown {
 
   /** Resolves when `work` has, or at the cutoff, which leaves time for the hooks of a framework. */
   async waitUntilCutoff(work: Promise<unknown>): Promise<void> {
-    await Promise.race([work, this.#untilCutoff]);
+    await waitAtMost(systemClock, work, Number.POSITIVE_INFINITY, this.#cutoff.signal);
   }
 
   /** Runs `work` within its share of the grace period, and records its failure. Only valid after {@link drain}. */
@@ -150,8 +205,45 @@ export class Shutdown {
     }
   }
 
-  async #drain(): Promise<void> {
+  async #handOver(signal: NodeJS.Signals): Promise<void> {
+    this.#phase = "handingOver";
     this.#startTimers();
+    await this.#leave();
+    // Closing a framework runs the remaining parts in their usual order.
+    if (this.stopApplication === undefined) {
+      // The application may call `process.exit`, after which no lease can be revoked.
+      await this.#work.detectExit(withinPm2Limit(lastCallTimeoutMs));
+      await Promise.all([
+        this.#stopWorkers(this.workers.filter((worker) => worker !== this.#server)),
+        this.#stopJobs(),
+      ]);
+    }
+    // If the listener stops nothing, the process now becomes idle. A server still accepts while anything else runs.
+    this.#server?.server?.unref();
+    for (const connections of this.connections) connections.unref();
+    this.#phase = "handedOver";
+    this.#cutoff = new AbortController();
+    this.#replaceTimers(systemClock.setTimer(this.#plan.gracePeriodMs, () => void this.#stopLeftovers(signal)));
+  }
+
+  /** Stops what the application has left to the service, which may be all that keeps the process alive. */
+  async #stopLeftovers(signal: NodeJS.Signals): Promise<void> {
+    this.warn(
+      `the process still runs ${this.#plan.gracePeriodMs} ms after another listener received ${signal}, so the service stops ` +
+        "its server, leaders and resources. If that listener needs longer, raise gracePeriod. If it has finished, " +
+        "call the service's close() at its end, or set signals to exit regardless",
+    );
+    if (this.stopApplication !== undefined) return this.closeApplication(signal);
+    this.interruptCallbacks("the grace period of the shutdown has ended", { onlyLeaders: true });
+    // The application may still close the server, which must not fail.
+    if (this.#server?.server) void closeAhead([this.#server.server]);
+    for (const target of [...this.workers, ...this.resources]) {
+      if (this.#phase !== "handedOver" || this.#claim([target]).length === 0) continue;
+      await target.stop().catch((error) => this.fail(`failed to stop ${target.label}: ${reasonOf(error)}`));
+    }
+  }
+
+  async #leave(): Promise<void> {
     this.#plan.onState("draining");
     for (const connections of this.connections) {
       connections.disableKeepAlive();
@@ -160,18 +252,36 @@ export class Shutdown {
     for (const worker of this.workers) worker.prepare();
     await this.step("the registration", () => this.#deregister());
     this.#deregistered.resolve();
+  }
+
+  async #drain(): Promise<void> {
+    if (this.#handedOver !== undefined) await this.#handedOver;
+    this.#phase = "closing";
+    this.#startTimers();
+    if (this.#handedOver === undefined) await this.#leave();
     // The server stops listening before the service's signal ends the streams, so their clients cannot reconnect to it.
     const limitMs = Math.max(0, Math.ceil(this.#cutoffAtMs - systemClock.nowMs())) + serverLimitMarginMs;
     this.#serversClosed = Promise.all(this.closeServers.map((close) => close(limitMs)));
     // Part 3 reports a failure.
     this.#serversClosed.catch(() => undefined);
-    const stopping = this.workers.map((worker) => this.#stop(worker));
+    await Promise.all([this.#stopWorkers(this.workers), this.#finishGuardedWork()]);
+    // Requests and workers may have started more.
+    await this.#finishGuardedWork();
+  }
+
+  async #stopWorkers(workers: readonly ShutdownStep[]): Promise<void> {
+    const stopping = this.#claim(workers).map((worker) => this.#stop(worker));
     // A new leader would miss the abort of the signal, and keep the other candidates waiting.
     this.#work.refuses = "leaderships";
     this.#plan.onState("stopping");
-    await Promise.all([...stopping, this.#finishGuardedWork()]);
-    // Requests and workers may have started more.
-    await this.#finishGuardedWork();
+    await Promise.all(stopping);
+  }
+
+  /** Returns the items that have not had their step, which the caller now runs. */
+  #claim<Item extends object>(items: readonly Item[]): Item[] {
+    const unclaimed = items.filter((item) => !this.#awaited.has(item));
+    for (const item of unclaimed) this.#awaited.add(item);
+    return unclaimed;
   }
 
   async #deregister(): Promise<void> {
@@ -189,15 +299,15 @@ export class Shutdown {
     this.#work.refuses = "all";
     await this.#finishAllWork();
     this.isClosingResources = true;
-    for (const resource of this.resources) await this.#stop(resource);
+    for (const resource of this.#claim(this.resources)) await this.#stop(resource);
     // A resource may have started more.
     await this.#finishAllWork();
     await this.step("the service's recipes", () => this.#plan.closeRecipes());
     // A callback that outlasted its step keeps its lock, and therefore the client, until it returns or the process exits.
     if (client.work.callbacks().length > 0) client.close().catch((error: unknown) => this.warn(reasonOf(error)));
     else await this.step("the client", () => client.close());
-    for (const timer of this.#timers) timer.cancel();
-    this.hasEnded = true;
+    this.#replaceTimers();
+    this.#phase = "closed";
     this.#plan.onState("closed");
   }
 
@@ -218,14 +328,16 @@ export class Shutdown {
   /** Stops the jobs, and waits for them and for the callbacks that are running now. */
   async #finishGuardedWork(): Promise<void> {
     const work = this.#work;
-    const jobs = work.jobs().filter((job) => !this.#awaited.has(job));
-    const callbacks = work.callbacks().filter((callback) => !this.#awaited.has(callback));
-    for (const item of [...jobs, ...callbacks]) this.#awaited.add(item);
-    if (this.#cutoff.signal.aborted) this.#interruptCallbacks();
+    const callbacks = this.#claim(work.callbacks());
+    if (this.#cutoff.signal.aborted) this.interruptCallbacks(cutoffReason);
     await Promise.all([
-      ...jobs.map((job) => this.step(job.label, () => this.#stopJob(job))),
+      this.#stopJobs(),
       ...callbacks.map((callback) => this.step(callback.label, () => work.untilReturned(callback))),
     ]);
+  }
+
+  async #stopJobs(): Promise<void> {
+    await Promise.all(this.#claim(this.#work.jobs()).map((job) => this.step(job.label, () => this.#stopJob(job))));
   }
 
   async #stopJob(job: Job): Promise<void> {
@@ -243,29 +355,38 @@ export class Shutdown {
     const isKilledFirst = killTimeoutMs !== undefined && killTimeoutMs < gracePeriodMs;
     const progressMs = isKilledFirst ? Math.min(progressAfterMs, killTimeoutMs * 0.8) : progressAfterMs;
     const advice = isKilledFirst ? `. ${pm2Advice(killTimeoutMs)}` : "";
-    this.#timers = [
+    this.#replaceTimers(
       keepProcessAlive(),
       systemClock.setTimer(progressMs, () => this.warn(`shutdown is ${this.describePending()}${advice}`)),
       systemClock.setTimer(cutoffMs, () => this.#cutOff()),
-    ];
+    );
+  }
+
+  #replaceTimers(...timers: Timer[]): void {
+    for (const timer of this.#timers) timer.cancel();
+    this.#timers = timers;
   }
 
   #cutOff(): void {
     // The step of a framework outlasts the shutdown if a hook runs after the one that closes the service.
-    if (this.#cutoff.signal.aborted || this.hasEnded) return;
+    if (this.#cutoff.signal.aborted || !this.isRunning) return;
     this.fail(
       `failed to shut down in time: the grace period of ${this.#plan.gracePeriodMs} ms is ending, ${this.describePending()}. ` +
         "Connections are closed and callbacks are interrupted; raise gracePeriod, or end long-running work when the service's signal aborts",
     );
     this.#cutoff.abort();
+    for (const worker of this.workers) if (worker !== this.#server) worker.force();
+    // The application has not received the signal yet, so its own work is not late.
+    if (this.#phase === "handingOver") return;
+    this.#server?.force();
     for (const connections of this.connections) connections.destroy();
-    for (const worker of this.workers) worker.force();
-    this.#interruptCallbacks();
+    this.interruptCallbacks(cutoffReason);
   }
 
-  #interruptCallbacks(): void {
-    const reason = new ClosedError("the grace period of the shutdown is ending");
-    for (const callback of this.#work.callbacks()) callback.interrupt(reason);
+  /** Unlike other callbacks, that of a leader usually runs until it is told to stop. */
+  interruptCallbacks(reason: string, { onlyLeaders = false } = {}): void {
+    const error = new ClosedError(reason);
+    for (const callback of this.#work.callbacks()) if (callback.isLeadership || !onlyLeaders) callback.interrupt(error);
   }
 
   /** Whether `error` only says that the service's signal has aborted. Node.js wraps the reason in an `AbortError`. */

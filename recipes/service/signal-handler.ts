@@ -1,112 +1,159 @@
-// Starts the shutdown on a signal, shares it with the framework or host that owns the server, and exits the process.
+// Replaces the default action of a signal with the shutdown of the services. If the application handles the signal, it
+// gets the signal after the drain and owns the exit, and the services close when it has finished.
 
+import { once } from "node:events";
 import { constants } from "node:os";
-import { InvalidArgumentError } from "../../sdk/index.ts";
-import { nextTurn, systemClock } from "../../sdk/internal/clock.ts";
+import { nextTurn, sleep, systemClock } from "../../sdk/internal/clock.ts";
+import { sharedState } from "../../sdk/internal/copies.ts";
 import { runningWork } from "../../sdk/internal/guarded-work.ts";
+import { unrefStandingWaits } from "../../sdk/internal/standing-waits.ts";
 import { pm2SendsMessage } from "./pm2.ts";
 import { processGuard } from "./process-guard.ts";
 import type { Shutdown } from "./shutdown.ts";
+import { SignalInterceptor } from "./signal-interceptor.ts";
 
 /** npm forwards a signal that its child has also received from a terminal or a process manager. */
 const repeatedSignalMs = 500;
+/** How long a signal that is raised again gets to end the process. It has no effect on process 1. */
+const raisedSignalMs = 100;
+/** nodemon restarts a process with it. An application that listens for it may mean something else, such as log rotation. */
+const restartSignal = "SIGUSR2";
+export const defaultSignals = ["SIGTERM", "SIGINT", restartSignal] as const;
+const finishedReason = "the application has finished";
 
-/** Stops the application after the drain. */
-export type StopApplication = (signal: NodeJS.Signals) => Promise<unknown>;
+export interface SignaledService {
+  readonly shutdown: Shutdown;
+  readonly signals: readonly NodeJS.Signals[];
+  /** Whether it exits the process even if there are other listeners. */
+  ownsExit: boolean;
+  /** Whether a signal interrupts the process, instead of being its regular end. */
+  isScript(): boolean;
+}
 
-export class SignalHandler {
-  /** Set by a framework's adapter, or by {@link takeOverHost}. */
-  stopApplication: StopApplication | undefined;
-  readonly #isScript: () => boolean;
-  readonly #shutdown: Shutdown;
-  readonly #signals: readonly NodeJS.Signals[];
-  readonly #hostListeners = new Map<NodeJS.Signals, readonly NodeJS.SignalsListener[]>();
-  #received: { readonly signal: NodeJS.Signals; readonly atMs: number } | undefined;
+/** There is one for the process, which can have several services, also from different copies of this package. */
+export const signalHandler = (): SignalHandler => sharedState(globalThis, "signal handler", () => new SignalHandler());
 
-  /** `isScript` tells whether a signal interrupts the process, instead of being its regular end. */
-  constructor(shutdown: Shutdown, signals: readonly NodeJS.Signals[], isScript: () => boolean) {
-    this.#shutdown = shutdown;
-    this.#signals = signals;
-    this.#isScript = isScript;
-    processGuard().listeners.add(this.#onSignal).add(this.#standIn);
-    // An earlier listener could exit before the shutdown is watched.
-    for (const signal of signals) process.prependListener(signal, this.#onSignal);
-    if (signals.length > 0 && pm2SendsMessage()) process.on("message", this.#onMessage);
-  }
+class SignalHandler {
+  readonly #services = new Set<SignaledService>();
+  readonly #interceptors = new Map<NodeJS.Signals, SignalInterceptor>();
+  /** What the last signal has started. */
+  #stop: { readonly signal: NodeJS.Signals; readonly isExiting: boolean; readonly atMs: number } | undefined;
 
-  /** Removes the listeners, and gives the host's listeners back unless the shutdown calls them. */
-  remove(): void {
-    process.off("message", this.#onMessage);
-    for (const signal of this.#signals) process.off(signal, this.#onSignal);
-    if (this.#received !== undefined) {
-      // `enableShutdownHooks` of NestJS ends the process by raising the signal again, which would hide a failure.
-      if (this.#shutdown.failures.length > 0 || runningWork().length > 0)
-        process.once(this.#received.signal, () => processGuard().exit(1));
-      return;
-    }
-    processGuard().unwatch(this.#shutdown);
-    for (const [signal, listeners] of this.#hostListeners) {
-      for (const listener of listeners) process.on(signal, listener).off(signal, this.#standIn);
+  add(service: SignaledService): void {
+    if (service.signals.length === 0) return;
+    if (this.#services.size === 0 && pm2SendsMessage()) process.on("message", this.#onMessage);
+    this.#services.add(service);
+    for (const signal of service.signals) {
+      if (this.#interceptors.has(signal)) continue;
+      const interceptor = new SignalInterceptor(signal, () => this.#onSignal(signal, interceptor));
+      this.#interceptors.set(signal, interceptor);
     }
   }
 
-  /**
-   * Holds back the signal listeners of a host such as Next.js, which would stop its server before the drain. Returns a
-   * function that calls them if a signal has arrived, and resolves when the host has finished.
-   *
-   * @throws {InvalidArgumentError} Nothing else listens for a signal, so nothing would finish the requests.
-   */
-  takeOverHost(): () => Promise<unknown> {
-    const { listeners: own } = processGuard();
-    const othersOf = (signal: NodeJS.Signals) => process.listeners(signal).filter((listener) => !own.has(listener));
-    const unhandled = this.#signals.find((signal) => othersOf(signal).length === 0);
-    if (unhandled !== undefined) {
-      throw new InvalidArgumentError(
-        `failed to share the shutdown with the host: it does not handle ${unhandled}; ` +
-          "pass its server as `server`, or with Next.js, unset NEXT_MANUAL_SIG_HANDLE",
-      );
+  remove(service: SignaledService): void {
+    const stop = this.#stop;
+    this.#services.delete(service);
+    if (this.#services.size === 0) {
+      process.off("message", this.#onMessage);
+      this.#stop = undefined;
     }
-    for (const signal of this.#signals) {
-      const listeners = othersOf(signal);
-      this.#hostListeners.set(signal, listeners);
-      for (const listener of listeners) process.off(signal, listener).on(signal, this.#standIn);
+    for (const [signal, interceptor] of this.#interceptors) {
+      if (this.#servicesOf(signal).length > 0) continue;
+      this.#interceptors.delete(signal);
+      interceptor.close();
     }
-    let stopping: Promise<unknown> | undefined;
-    const stopHost: StopApplication = async (signal) => {
-      const exited = processGuard().deferExit();
-      for (const listener of this.#hostListeners.get(signal)!) listener(signal);
-      await exited;
-    };
-    const stop: StopApplication = (signal) => (stopping ??= stopHost(signal));
-    this.stopApplication = stop;
-    return async () => this.#received && stop(this.#received.signal);
+    if (stop === undefined) processGuard().unwatch(service.shutdown);
+    // `enableShutdownHooks` of NestJS ends the process by raising the signal again, which would hide a failure.
+    else if (service.shutdown.failures.length > 0 || (!processGuard().applicationOwnsExit && runningWork().length > 0))
+      process.once(stop.signal, () => processGuard().exit(1));
   }
 
-  /** Replaces a listener that is held back. `signal-exit` counts listeners, and raises the signal again if it seems alone. */
-  readonly #standIn = (): void => undefined;
+  #servicesOf(signal: NodeJS.Signals): SignaledService[] {
+    return [...this.#services].filter(({ signals }) => signals.includes(signal));
+  }
 
   readonly #onMessage = (message: unknown): void => {
-    if (message === "shutdown" && this.#received === undefined) this.#onSignal(this.#signals[0]!);
+    if (message === "shutdown" && this.#stop === undefined) void this.#exit([...this.#interceptors.keys()][0]!);
   };
 
-  readonly #onSignal = (signal: NodeJS.Signals): void => {
-    if (this.#received === undefined) {
-      this.#received = { signal, atMs: systemClock.nowMs() };
-      void this.#shutDownAndExit(signal);
-    } else if (systemClock.nowMs() - this.#received.atMs > repeatedSignalMs) processGuard().exit(1);
-  };
+  #onSignal(signal: NodeJS.Signals, interceptor: SignalInterceptor): void {
+    const stop = this.#stop;
+    const isRepeated = stop !== undefined && systemClock.nowMs() - stop.atMs <= repeatedSignalMs;
+    const ownsExit = this.#servicesOf(signal).some((service) => service.ownsExit);
+    const isRestart = signal === restartSignal && !ownsExit;
+    if (interceptor.isHandled && !ownsExit) {
+      if (stop === undefined && !isRestart) void this.#handOver(signal, interceptor);
+      else if (!isRepeated || stop.signal !== signal) interceptor.release();
+    } else if (stop?.isExiting) {
+      if (!isRepeated) processGuard().exit(1);
+    } else if (isRestart) void this.#restart();
+    else if (stop === undefined) void this.#exit(signal);
+    else void this.#closeAndRaise(signal);
+  }
 
-  async #shutDownAndExit(signal: NodeJS.Signals): Promise<void> {
-    const guard = processGuard();
-    guard.watch(this.#shutdown);
-    guard.signaledCount += 1;
-    if (this.#isScript()) guard.interruptedCode ??= 128 + constants.signals[signal];
-    else guard.interruptedCode = 0;
-    await this.#shutdown.drain();
-    await this.#shutdown.step("the application", async () => this.stopApplication?.(signal));
-    await this.#shutdown.close();
+  /** Returns the shutdowns that `signal` concerns. */
+  #begin(signal: NodeJS.Signals, { isExiting }: { isExiting: boolean }): Shutdown[] {
+    this.#stop = { signal, isExiting, atMs: systemClock.nowMs() };
+    processGuard().applicationOwnsExit = !isExiting;
+    const shutdowns = this.#servicesOf(signal).map(({ shutdown }) => shutdown);
+    for (const shutdown of shutdowns) processGuard().watch(shutdown);
+    return shutdowns;
+  }
+
+  async #exit(signal: NodeJS.Signals): Promise<void> {
+    const isInterrupted = this.#servicesOf(signal).every((service) => service.isScript());
+    if (isInterrupted) processGuard().interruptedCode = 128 + constants.signals[signal];
+    await Promise.all(this.#begin(signal, { isExiting: true }).map((shutdown) => shutdown.closeApplication(signal)));
     // Node.js prints warnings on a later tick, so exiting now would discard them.
     await nextTurn(systemClock);
-    if (--guard.signaledCount === 0) guard.exit(process.exitCode);
+    processGuard().exit(process.exitCode);
   }
+
+  /** The signal is held back because a host closes idle connections at once, which fails the calls on their way. */
+  async #handOver(signal: NodeJS.Signals, interceptor: SignalInterceptor): Promise<void> {
+    interceptor.hold();
+    const shutdowns = this.#begin(signal, { isExiting: false });
+    await Promise.all(shutdowns.map((shutdown) => shutdown.handOver(signal)));
+    unrefStandingWaits();
+    void this.#closeWhenIdle(signal);
+    const { isOnlyFlushed } = interceptor;
+    const results = interceptor.release();
+    if (!isOnlyFlushed || !results.some((result) => result instanceof Promise)) return;
+    await Promise.all(results);
+    // The listeners have finished without stopping anything, so none of them will end the process.
+    if (!this.#stop?.isExiting && shutdowns.some((shutdown) => shutdown.isServing)) await this.#exit(signal);
+  }
+
+  async #closeWhenIdle(signal: NodeJS.Signals): Promise<void> {
+    await once(process, "beforeExit");
+    // The application may use the client in its own listener, or may just have raised the signal again.
+    await nextTurn(systemClock);
+    await once(process, "beforeExit");
+    for (const { shutdown } of this.#services) {
+      shutdown.interruptCallbacks(finishedReason);
+      void shutdown.closeApplication(signal);
+    }
+  }
+
+  async #closeAndRaise(signal: NodeJS.Signals): Promise<void> {
+    const shutdowns = this.#begin(signal, { isExiting: true });
+    for (const shutdown of shutdowns) shutdown.interruptCallbacks(finishedReason, { onlyLeaders: true });
+    await Promise.all(shutdowns.map((shutdown) => shutdown.closeApplication(signal)));
+    await raise(signal);
+  }
+
+  /** A developer is waiting, so nothing drains. */
+  async #restart(): Promise<void> {
+    await Promise.all(this.#begin(restartSignal, { isExiting: true }).map((shutdown) => shutdown.releaseLocks()));
+    this.#interceptors.get(restartSignal)?.close();
+    await raise(restartSignal);
+  }
+}
+
+/** Ends the process by the default action of `signal`, which its sender expects. */
+async function raise(signal: NodeJS.Signals): Promise<void> {
+  await nextTurn(systemClock);
+  process.kill(process.pid, signal);
+  await sleep(systemClock, raisedSignalMs);
+  processGuard().exit(process.exitCode);
 }

@@ -39,6 +39,8 @@ const methodNames = [Symbol.asyncDispose, "tryShutdown", "close", "shutdown", "s
 /** The shutdown of one {@link Stoppable}. */
 export class ShutdownStep {
   readonly label: string;
+  /** The Node.js server that the target is or wraps. */
+  readonly server: NetServer | undefined;
   readonly #target: Stoppable;
   readonly #stop: () => Promise<unknown>;
   readonly #connections: Connections | undefined;
@@ -52,8 +54,8 @@ export class ShutdownStep {
     const description = describe(target);
     this.#target = target;
     this.label = description === "" ? position : `${position} (${description})`;
-    const server = serverOf(target);
-    this.#connections = server === undefined ? undefined : new Connections(server);
+    this.server = serverOf(target);
+    this.#connections = this.server && new Connections(this.server);
   }
 
   /** Makes callers drop their keep-alive connections. Requests are still served. */
@@ -103,6 +105,11 @@ export class Connections {
         socket.once("close", () => this.#sockets.delete(socket));
       });
     }
+  }
+
+  /** Lets the process exit while the server listens without connections. */
+  unref(): void {
+    this.#server.unref();
   }
 
   /** Sets `Connection: close` on HTTP/1 responses. Otherwise callers would keep sending requests after `close()`. */

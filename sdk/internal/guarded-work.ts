@@ -80,6 +80,11 @@ export class WorkGroup {
     await Promise.all([...this.members].map((work) => work.untilReturned(callback)));
   }
 
+  /** Turns on crash detection for all members, and waits at most `timeoutMs` for the cluster to confirm that. */
+  async detectExit(timeoutMs: number): Promise<void> {
+    await Promise.all([...this.members].map((work) => work.detectExit?.(timeoutMs)));
+  }
+
   /** Whether the caller is part of running work, and would deadlock by waiting for it. */
   isInside(): boolean {
     return this.enclosingScope(() => true) !== undefined;
@@ -116,6 +121,8 @@ export class GuardedWork {
   readonly registrations = new Set<Registered>();
   /** Postponed deletions of unused keys, by subject. A closing client runs them early. They never reject. */
   readonly cleanups = new Map<string, () => Promise<void>>();
+  /** Set by the client; see {@link WorkGroup.detectExit}. */
+  detectExit: ((timeoutMs: number) => Promise<unknown>) | undefined;
   readonly #clock: Clock;
   /** Each running callback, with a promise that resolves when it has returned. */
   readonly #callbacks = new Map<Callback, Promise<void>>();

@@ -1,0 +1,86 @@
+// Real hosts and libraries that handle signals. SvelteKit and OpenTelemetry need Node.js 22 or later.
+import assert from "node:assert/strict";
+import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { basename, dirname, join } from "node:path";
+import { type TestContext, test } from "node:test";
+import { connect } from "../../../sdk/index.ts";
+import { freePorts } from "../../support/free-ports.ts";
+import { installPackages } from "../../support/npm-packages.ts";
+import { repositoryRoot } from "../../support/paths.ts";
+import { launch, launchNode, mustRun } from "../../support/process.ts";
+import { quorateTarget } from "../../support/server-under-test.ts";
+import { observe, observeBaseline, probeUrl, uses } from "./comparison.ts";
+import { express, type Program, packages, programs } from "./programs.ts";
+
+const root = await installPackages(packages);
+const binOf = (name: string): string => join(root, "node_modules", ".bin", name);
+
+/** Returns the path of the program's main file. */
+async function build(t: TestContext, { files, builder, main = "app.js" }: Program): Promise<string> {
+  const project = mkdtempSync(join(root, "project-"));
+  t.after(() => rmSync(project, { recursive: true, force: true }));
+  for (const [path, text] of Object.entries({ ...files, "package.json": '{ "type": "module" }' })) {
+    mkdirSync(dirname(join(project, path)), { recursive: true });
+    writeFileSync(join(project, path), text);
+  }
+  const env = { ...process.env, NEXT_TELEMETRY_DISABLED: "1" };
+  if (builder) await mustRun(process.execPath, [binOf(builder), "build"], { cwd: project, env, timeoutMs: 600_000 });
+  return join(project, main.replace("PROJECT", basename(project)));
+}
+
+test("real programs", async (t) => {
+  await using server = await quorateTarget().start();
+  await using client = await connect(server.endpoint);
+  const cluster = { endpoint: server.endpoint, client };
+  const REDIS_PORT = String((await freePorts(1))[0]);
+  await using redis = launch("redis-server", ["--bind", "127.0.0.1", "--port", REDIS_PORT, "--save", ""]);
+  await redis.waitForOutput("Ready to accept");
+  const env = { REDIS_PORT, HOST: "127.0.0.1", HOSTNAME: "127.0.0.1", NODE_ENV: "production" };
+
+  for (const [name, program] of Object.entries(programs)) {
+    await t.test(`${name} stops as it does without Quorate`, async (t) => {
+      const trial = { args: [await build(t, program)], env, hasLoad: true };
+      const baseline = await observeBaseline(cluster, trial);
+      for (const use of uses) {
+        await t.test(`${name}: ${use}`, async (t) => {
+          const { outcome, times } = await observe(cluster, trial, use);
+          t.diagnostic(`exit after ${times.exitMs} ms (${baseline.times.exitMs}), locks free after ${times.freeMs} ms`);
+          assert.deepEqual(outcome, baseline.outcome);
+        });
+      }
+    });
+  }
+
+  for (const [name, code, exit] of [
+    ["OpenTelemetry's register", 'import "@opentelemetry/auto-instrumentations-node/register";', [0, null]],
+    ["signal-exit", 'import { onExit } from "signal-exit"; onExit(() => {});', [0, null]],
+    ["when-exit", 'import whenExit from "when-exit"; whenExit(() => {});', [null, "SIGTERM"]],
+  ] as const) {
+    await t.test(`a server that was passed to serve finishes its request and exits beside ${name}`, async (t) => {
+      const args = [await build(t, express(`${code} setInterval(() => {}, 1000);`))];
+      const exporters = { OTEL_TRACES_EXPORTER: "none", OTEL_METRICS_EXPORTER: "none", OTEL_LOGS_EXPORTER: "none" };
+      const env = { ...exporters, OTEL_NODE_RESOURCE_DETECTORS: "env" };
+      const { outcome } = await observe(cluster, { args, env, hasLoad: true }, "named");
+      const events = ["started", "work finished"];
+      assert.deepEqual(outcome, { response: "done", events, exit, failedPosts: [], warnings: [] });
+    });
+  }
+
+  await t.test("a process that nodemon restarts gets its locks back", async (t) => {
+    const main = await build(t, express(""));
+    const PROBE = JSON.stringify({ use: "named", name: "restarted", background: "leader" });
+    const env = { ...process.env, PROBE, PORT: "0", QUORATECTL_ENDPOINTS: server.endpoint, NO_UPDATE_NOTIFIER: "1" };
+    const args = [binOf("nodemon"), "--exec", `${process.execPath} --import ${probeUrl}`, main];
+    await using nodemon = launchNode(args, { env, cwd: dirname(main), detached: true, stopSignal: "SIGKILL" });
+    await nodemon.waitForOutput("probe: started", 60_000);
+    writeFileSync(main, readFileSync(main));
+    await nodemon.waitForOutput(/probe: started.*probe: started/s, 60_000);
+    assert.doesNotMatch(nodemon.output, /crashed/);
+  });
+});
+
+test("the guide lists every program", () => {
+  const page = readFileSync(join(repositoryRoot, "docs", "guide", "existing-applications.md"), "utf8");
+  const rows = page.match(/^\|.*/gm)!.join("\n");
+  for (const name of Object.keys(programs)) assert(rows.includes(name), name);
+});
