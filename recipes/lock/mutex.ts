@@ -26,6 +26,7 @@ export interface LockOptions extends RecipeOptions {
  * The lock is backed by a lease. If the lease expires, it cannot stop a paused holder or a request already in flight.
  * For strict mutual exclusion, write to this store through {@link HeldLock.commit}, and pass
  * the fencing `token` to external resources, which must reject tokens lower than the highest they have seen.
+ * A read-modify-write must also store its token when it reads, or an earlier holder can still write in between.
  *
  * The wait queue is stored under `<name>/`. Do not store data there: etcdctl and Go clients would wait on it forever.
  *
@@ -34,7 +35,7 @@ export interface LockOptions extends RecipeOptions {
  * await using lock = await mutex.acquire({ timeout: "5s" });
  * await lock.commit(client.txn().then(op.put("orders/42/state", "shipped")));
  *
- * @example Fencing an external resource
+ * @example Fencing an external write that depends on no read
  * await new Mutex(client, "locks/report").runExclusive(async ({ token, signal }) => {
  *   await fetch("https://storage.example/report", { method: "PUT", headers: { fence: `${token}` }, signal });
  * });

@@ -44,7 +44,7 @@ export abstract class Ownership implements AsyncDisposable {
   readonly key: string;
   /**
    * Fencing token. It increases with every acquisition, so a resource can reject delayed writes from an earlier holder.
-   * It is a revision of the store, but not always the create revision of {@link key}.
+   * Store it, in 64 bits, on reads as well as writes. It is a revision, but not always the create revision of {@link key}.
    */
   readonly token: bigint;
   /** The session that the key is attached to. */

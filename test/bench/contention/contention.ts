@@ -4,12 +4,11 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
 import { fileURLToPath } from "node:url";
-import { asOrdinaryUser, findPostgres } from "../../compat/interop/patroni.ts";
 import { firstMissing } from "../../compat/interop/prepare.ts";
-import { freePorts } from "../../support/free-ports.ts";
 import { installPackages } from "../../support/npm-packages.ts";
 import { repositoryRoot } from "../../support/paths.ts";
-import { launch, launchNode, mustRun, type TestProcess } from "../../support/process.ts";
+import { findPostgres, pgPackage, startPostgres } from "../../support/postgres.ts";
+import { launchNode, mustRun, type TestProcess } from "../../support/process.ts";
 import { describeMachine } from "../lib/machine.ts";
 import { inOrderOfRun } from "../lib/run-order.ts";
 import { median, quantile } from "../lib/statistics.ts";
@@ -210,35 +209,15 @@ async function startContenders(options: Options, workDir: string, servers: Serve
   }
   const postgresDir = findPostgres();
   if (postgresDir !== undefined) {
+    const postgres = await startPostgres(join(workDir, "postgres"));
     contenders.push({
       title: "PostgreSQL",
       version: `PostgreSQL ${await versionOf(join(postgresDir, "postgres"))}`,
-      library: { kind: "postgres", packageDir: join(await installPackages(["pg@8.23.1"]), "node_modules/pg") },
-      endpoints: endpointsOf(await startPostgres(postgresDir, join(workDir, "postgres"))),
+      library: { kind: "postgres", packageDir: join(await installPackages([pgPackage]), "node_modules/pg") },
+      endpoints: endpointsOf({ ...postgres, endpoints: [postgres.url] }),
     });
   }
   return contenders;
-}
-
-async function startPostgres(binDir: string, dataDir: string): Promise<Server> {
-  const commandOf = (name: string, ...args: string[]) => {
-    const [program, ...rest] = [...asOrdinaryUser, join(binDir, name), "-D", dataDir, ...args];
-    return [program!, rest] as const;
-  };
-  await mustRun(...commandOf("initdb", "--username=postgres", "--auth=trust", "--no-locale"));
-  const [port] = await freePorts(1);
-  const flags = [
-    "--listen_addresses=127.0.0.1",
-    `--port=${port}`,
-    "--unix_socket_directories=",
-    "--max_connections=200",
-  ];
-  const child = launch(...commandOf("postgres", ...flags));
-  await child.waitForOutput("ready to accept connections");
-  return {
-    endpoints: [`postgres://postgres@127.0.0.1:${port}`],
-    [Symbol.asyncDispose]: async () => void (await child.stop()),
-  };
 }
 
 function parseOptions(args: readonly string[]) {

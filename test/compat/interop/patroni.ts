@@ -1,11 +1,11 @@
 // Patroni, using the JSON gateway, must keep one PostgreSQL primary while members are killed in turn, and must switch
 // over when the primary stops.
 import assert from "node:assert/strict";
-import { spawnSync } from "node:child_process";
-import { existsSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from "node:fs";
+import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { freePorts } from "../../support/free-ports.ts";
+import { asOrdinaryUser } from "../../support/postgres.ts";
 import { mustRun, type TestProcess } from "../../support/process.ts";
 import type { ServerUnderTest } from "../../support/server-under-test.ts";
 import { sleep, waitFor } from "../../support/wait.ts";
@@ -16,24 +16,6 @@ import { type Outcome, outcomeOf } from "./outcomes.ts";
 const waitTimeoutMs = 180_000;
 /** Patroni's minimum leader TTL. */
 const leaderTtlSeconds = 20;
-/** Debian installs PostgreSQL's server binaries outside PATH, in one directory per version. */
-const debianFolder = "/usr/lib/postgresql";
-
-/** Returns the directory of PostgreSQL's server binaries. */
-export function findPostgres(): string | undefined {
-  const versions = existsSync(debianFolder) ? readdirSync(debianFolder).sort((a, b) => Number(b) - Number(a)) : [];
-  return [...(process.env["PATH"] ?? "").split(":"), ...versions.map((version) => join(debianFolder, version, "bin"))]
-    .filter((folder) => folder !== "")
-    .find((folder) => ["initdb", "postgres", "psql"].every((program) => existsSync(join(folder, program))));
-}
-
-/** PostgreSQL refuses to run as root, so map root to another UID in a user namespace. */
-export const asOrdinaryUser = process.getuid?.() === 0 ? ["unshare", "--map-user=1000", "--map-group=1000"] : [];
-
-export function canRunPostgres(): boolean {
-  const [program, ...args] = [...asOrdinaryUser, "true"];
-  return spawnSync(program!, args).status === 0;
-}
 
 /** One PostgreSQL server with its Patroni. */
 interface Node {

@@ -1,5 +1,6 @@
 // The third-party etcd clients and applications under test, and how to build and run each.
 import { join } from "node:path";
+import { canRunPostgres, findPostgres } from "../../support/postgres.ts";
 import type { ServerUnderTest } from "../../support/server-under-test.ts";
 import { prepareConsul } from "./consul.ts";
 import { tryConsulGo, trySpringConsul } from "./consul-clients.ts";
@@ -12,7 +13,7 @@ import { tryMicronaut } from "./micronaut.ts";
 import { tryOutage } from "./outage.ts";
 import { type Outcome, runCases } from "./outcomes.ts";
 import { tryGoPairs, tryJetcdPairs } from "./pairs.ts";
-import { canRunPostgres, findPostgres, tryPatroni } from "./patroni.ts";
+import { tryPatroni } from "./patroni.ts";
 import { buildGo, cacheFolder, firstMissing, pythonWith, run, sources } from "./prepare.ts";
 import { tryResolvers } from "./resolvers.ts";
 import { prepareXdsEnvoy, prepareXdsGo, prepareXdsJava, prepareXdsNode, prepareXdsPython } from "./xds/suites.ts";
