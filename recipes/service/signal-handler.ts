@@ -155,5 +155,7 @@ async function raise(signal: NodeJS.Signals): Promise<void> {
   await nextTurn(systemClock);
   process.kill(process.pid, signal);
   await sleep(systemClock, raisedSignalMs);
+  // After a stall, the timer fires before signal-exit has received the signal.
+  await nextTurn(systemClock);
   processGuard().exit(process.exitCode);
 }

@@ -36,7 +36,7 @@ if (kind === "express") {
   const [{ fastify }, { fastifyQuorate }] = [await import("fastify"), await import("../../recipes/fastify/index.ts")];
   const app = fastify();
   const isClosedByApp = kind === "fastify with app.close()";
-  await app.register(fastifyQuorate, isClosedByApp ? { ...options, signals: [] } : options);
+  await app.register(fastifyQuorate, options);
   if (isClosedByApp) process.once("SIGTERM", () => app.close().then(() => process.disconnect()));
   attach(app.quorate);
   app.get("/*", (request) => respond(request.url));
@@ -53,6 +53,7 @@ if (kind === "express") {
   const app = await NestFactory.create(AppModule, { logger: false, return503OnClosing: true });
   attach(app.get(QuorateService));
   if (kind === "nest with enableShutdownHooks") app.enableShutdownHooks();
-  if (kind === "nest with another signal listener") process.on("SIGTERM", () => undefined);
+  const flush = async (): Promise<void> => undefined;
+  if (kind === "nest with a listener that flushes") process.on("SIGTERM", flush).once("beforeExit", flush);
   await app.use(middleware).listen(0, "127.0.0.1");
 }

@@ -24,7 +24,7 @@ const kinds: readonly (readonly [kind: string, exit: Exit, runsHooks: boolean])[
   ["express", [0, null], false],
   ["fastify", [0, null], false],
   ["fastify with app.close()", [0, null], false],
-  ["nest with another signal listener", [0, null], true],
+  ["nest with a listener that flushes", [0, null], true],
   ["nest with enableShutdownHooks", [null, "SIGTERM"], true],
   ["nest", [0, null], true],
 ];

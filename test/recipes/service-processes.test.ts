@@ -148,49 +148,6 @@ eachTarget((world) => {
     assert.deepEqual([String(await response), await app.closed], ["done", [0, null]], app.output);
   });
 
-  test("a host gets the signal after the deregistration, and its exit waits for callbacks and resources", async (t) => {
-    const name = `${world.prefix()}host`;
-    await using app = start(
-      t,
-      `const quorate = await connect({ name: "${name}", drainDelay: 0, signals: ["SIGTERM"] });
-      await connect({ signals: ["SIGUSR2"] }).then((other) => other.serve({ port: 1 }).catch((error) => console.log(error.message)));
-      process.on("SIGTERM", async (signal) => {
-        await null;
-        console.log("host exits on", signal, "while", quorate.registration.state);
-        process.exit(143);
-      });
-      quorate.addResource(() => console.log("resource closed"));
-      await quorate.serve({ port: 1 });
-      new Mutex(quorate.client, "${name}").runExclusive(() => (console.log("ready"), told().then(() => console.log("callback returns"))));`,
-    );
-    await app.waitForOutput("ready", 120_000);
-    assert.match(app.stdout, /failed to share the shutdown with the host: it does not handle SIGUSR2/);
-    app.signal("SIGTERM");
-    await app.waitForOutput("host exits");
-    app.child.send("finish");
-    assert.deepEqual(await app.closed, [143, null], app.output);
-    assert.match(app.stdout, /ready\nhost exits on SIGTERM while closed\ncallback returns\nresource closed\n$/);
-  });
-
-  test("a host's exit from the callback of server.close() waits for workers and resources", async (t) => {
-    await using app = start(
-      t,
-      `const quorate = await connect({ signals: ["SIGTERM"] });
-      const server = createServer().listen(0, "127.0.0.1");
-      await once(server, "listening");
-      process.on("SIGTERM", () => server.close(() => process.exit(0)));
-      await quorate.serve({ port: server.address().port });
-      quorate.addWorker(() => once(server, "close").then(() => sleep(50)).then(() => console.log("worker finished")));
-      quorate.addResource(() => console.log("resource closed"));
-      fetch("http://127.0.0.1:" + server.address().port, { headers: { connection: "close" } });
-      const [, response] = await once(server, "request");
-      process.emit("SIGTERM", "SIGTERM");
-      while (server.listening) await sleep(5);
-      response.end();`,
-    );
-    assert.deepEqual([await app.closed, app.stdout], [[0, null], "worker finished\nresource closed\n"], app.output);
-  });
-
   for (const trigger of ['process.emit("SIGTERM", "SIGTERM")', "quorate.close().catch(() => undefined)"]) {
     test(`an uncaught error after ${trigger} is reported, and the shutdown continues`, async (t) => {
       await using app = start(
@@ -229,21 +186,6 @@ eachTarget((world) => {
     );
     assert.deepEqual(await app.closed, [1, null], app.output);
     assert.match(app.stderr, /invalid resources\[0\]: .*wrap anything else in a function/);
-  });
-
-  test("a host's listener that counts the signal's listeners, as signal-exit does, is not left alone", async (t) => {
-    await using app = start(
-      t,
-      `const quorate = await connect({ signals: ["SIGTERM"] });
-      process.on("SIGTERM", () => console.log("listeners", process.listenerCount("SIGTERM")));
-      process.on("SIGTERM", () => process.exit(0));
-      await quorate.serve({ port: 1 });
-      await quorate.close();
-      console.log("restored", process.listenerCount("SIGTERM"));
-      await (await connect({ signals: ["SIGTERM"] })).serve({ port: 1 });
-      process.emit("SIGTERM", "SIGTERM");`,
-    );
-    assert.deepEqual([await app.closed, app.stdout], [[0, null], "restored 2\nlisteners 3\n"], app.output);
   });
 
   for (const moment of ["before", "after"]) {
@@ -305,11 +247,11 @@ eachTarget((world) => {
     assert.match(app.stderr, /exits during the callback of lock/);
   });
 
-  test("an earlier signal handler that exits during a queue handler is reported", async (t) => {
+  test("with the option signals, another handler that exits during a queue handler is reported", async (t) => {
     await using app = start(
       t,
       `process.on("SIGTERM", () => process.exit(0));
-      const queue = new Queue((await connect()).client, "${world.prefix()}mails");
+      const queue = new Queue((await connect({ signals: ["SIGTERM"] })).client, "${world.prefix()}mails");
       await queue.add("mail");
       queue.consume(() => (process.kill(process.pid, "SIGTERM"), told()));`,
     );

@@ -39,8 +39,8 @@ export const probeUrl = pathToFileURL(join(repositoryRoot, "dist/test/e2e/hosts/
 const limitMs = 60_000;
 let trialCount = 0;
 
-/** Calls `name` in several loops. The returned function stops them, and returns the failures. */
-export function startLoad(client: Client, url: string): () => Promise<string[]> {
+/** Posts to `url` in several loops. The returned function stops them, and returns the failures. */
+export function startLoad(client: Client, url: string, onSuccess?: () => void): () => Promise<string[]> {
   const fetch = new Registry(client).createFetch();
   const failures: string[] = [];
   let isStopped = false;
@@ -49,6 +49,7 @@ export function startLoad(client: Client, url: string): () => Promise<string[]> 
       try {
         const response = await fetch(url, { method: "POST" });
         assert.equal(response.status, 200, await response.text());
+        onSuccess?.();
       } catch (error) {
         failures.push(String(error));
       }

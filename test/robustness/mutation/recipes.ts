@@ -851,5 +851,21 @@ export const recipeMutants: readonly RecipeMutant[] = [
     broken: "if (true) {",
     killedBy: ["releases-environments", "copy keeps the target's secrets"],
   },
+  {
+    name: "recipes/signal-not-held-back",
+    description: "The application's handler stops its server while callers still use the instance.",
+    file: "recipes/service/signal-handler.ts",
+    line: "interceptor.hold();",
+    broken: "",
+    killedBy: ["signal-handover", "the handler runs after the deregistration"],
+  },
+  {
+    name: "recipes/exit-binds-declining-session",
+    description: "A shutdown weakens the locks of a session that has declined crash detection.",
+    file: "sdk/lease/lease.ts",
+    line: "if (options.revokeOnDisconnect === undefined)",
+    broken: "if (graceMs === undefined)",
+    killedBy: ["signal-handover", "an exit frees the locks"],
+  },
 ];
 // biome-ignore-end lint/suspicious/noTemplateCurlyInString: as above

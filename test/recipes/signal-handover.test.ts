@@ -1,0 +1,161 @@
+// What a service does around an application's own signal handler. test/e2e/hosts compares whole programs.
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { Mutex } from "../../recipes/index.ts";
+import { connect } from "../../sdk/index.ts";
+import { launchNode } from "../support/process.ts";
+import { quorateTarget } from "../support/server-under-test.ts";
+import { waitFor } from "../support/wait.ts";
+import { eachTarget } from "./support.ts";
+
+/** Runs `body` with `connect(options)`, `listen()` and `send(signal)`. The timer `busy` keeps the process alive. */
+async function run(endpoint: string, body: string) {
+  const source = `
+    import { once } from "node:events";
+    import { createServer } from "node:http";
+    import { setTimeout as sleep } from "node:timers/promises";
+    import { connectService, Election, Mutex } from ${JSON.stringify(new URL("../../recipes/index.js", import.meta.url))};
+    const connection = { endpoints: "${endpoint}", connectTimeout: "60s" };
+    const connect = (options) => connectService({ connection, gracePeriod: "10m", session: { ttl: "600s" }, ...options });
+    const listen = () => createServer((_, response) => response.end("served")).listen(0, "127.0.0.1");
+    const send = (signal = "SIGTERM") => process.kill(process.pid, signal);
+    const busy = setInterval(() => {}, 1000);
+    ${body}`;
+  await using app = launchNode(["--input-type=module", "-e", source], { timeoutMs: 120_000, stopSignal: "SIGKILL" });
+  const [status, signal] = await app.closed;
+  return { result: [status ?? signal, app.stdout], stderr: app.stderr };
+}
+
+const cases: Record<string, [body: string, exit: number | string, stdout: string, stderr?: RegExp]> = {
+  "the handler runs after the deregistration and the workers": [
+    `const quorate = await connect({ name, drainDelay: 0 });
+    process.on("SIGTERM", () => (console.log(quorate.registration.state), process.exit(5)));
+    quorate.addWorker(() => sleep(50).then(() => console.log("worker")));
+    await quorate.serve(listen());
+    send();`,
+    5,
+    "worker\nclosed\n",
+  ],
+  "a listener that stops nothing leaves the server and the resources to the service": [
+    `const quorate = await connect();
+    process.on("SIGTERM", () => clearInterval(busy));
+    quorate.addResource(() => console.log("resource"));
+    await quorate.serve(listen().on("close", () => console.log("server")));
+    send();`,
+    0,
+    "server\nresource\n",
+  ],
+  "after the grace period, the leader, server and resources stop, but not the application or its client": [
+    `const quorate = await connect({ gracePeriod: "2s" });
+    const server = listen();
+    await quorate.serve(server);
+    process.on("SIGTERM", () => {});
+    const closed = new Promise((resolve) => quorate.addResource(() => resolve()));
+    await new Election(quorate.client, name).lead("me", ({ signal }) => (send(), once(signal, "abort")));
+    await closed;
+    await new Mutex(quorate.client, name).runExclusive(() => console.log("listening", server.listening));
+    server.close((error) => process.exit(error ? 9 : 0));`,
+    0,
+    "listening false\n",
+    /the process still runs 2000 ms after another listener received SIGTERM/,
+  ],
+  "a worker that hangs does not cut off the application's callback": [
+    `const quorate = await connect({ gracePeriod: "1s" });
+    quorate.addWorker(() => new Promise(() => {}));
+    await new Mutex(quorate.client, name).runExclusive(async ({ signal }) => {
+      send();
+      await once(process, "SIGTERM");
+      console.log("aborted", signal.aborted);
+    });
+    process.exit(0);`,
+    1,
+    "aborted false\n",
+    /failed to stop workers\[0\]/,
+  ],
+  "a second signal reaches the handler at once": [
+    `const quorate = await connect({ drainDelay: "5m" });
+    process.on("SIGTERM", () => process.exit(6));
+    setInterval(send, 100);`,
+    6,
+    "",
+    /exits during the shutdown/,
+  ],
+  "a signal that npm repeats reaches the handler once": [
+    `await connect();
+    process.on("SIGINT", () => (console.log("handler"), clearInterval(busy)));
+    process.emit("SIGINT");
+    process.emit("SIGINT");`,
+    0,
+    "handler\n",
+  ],
+  "process.exit starts to close the resources, and reports that it does not wait": [
+    `const quorate = await connect({ signals: ["SIGTERM"] });
+    await quorate.serve({ port: 1 });
+    quorate.addResource(() => console.log("resource"));
+    process.on("SIGTERM", () => sleep(200).then(() => process.exit(143)));
+    send();`,
+    143,
+    "resource\n",
+    /exits without waiting for resources\[0\]/,
+  ],
+  "the option signals exits beside another listener": [
+    'await connect({ signals: ["SIGTERM"] }); process.on("SIGTERM", () => console.log("handler")); send();',
+    0,
+    "handler\n",
+  ],
+  "an application's own SIGUSR2 stops nothing": [
+    `const quorate = await connect();
+    process.on("SIGUSR2", () => console.log("rotated"));
+    for (const _ of [1, 2]) await (send("SIGUSR2"), once(process, "SIGUSR2"));
+    console.log(quorate.state);
+    send();`,
+    0,
+    "rotated\nrotated\nrunning\n",
+  ],
+  "closing the last service restores the listeners of the process": [
+    `const list = () => process.eventNames().flatMap((event) => process.rawListeners(event));
+    process.on("SIGTERM", () => {}).once("SIGTERM", () => {});
+    const before = list();
+    for (const quorate of [await connect(), await connect()]) await quorate.close();
+    const after = list();
+    process.exit(after.length === before.length && after.every((listener, at) => listener === before[at]) ? 0 : 9);`,
+    0,
+    "",
+  ],
+};
+
+eachTarget(
+  (world) => {
+    for (const [title, [body, exit, stdout, warning = /^$/]] of Object.entries(cases)) {
+      test(title, async () => {
+        const { result, stderr } = await run(world.server.endpoint, `const name = "${world.prefix()}app"; ${body}`);
+        assert.deepEqual(result, [exit, stdout], stderr);
+        assert.match(stderr, warning);
+      });
+    }
+  },
+  { isAlone: true },
+);
+
+test("an exit frees the locks, unless their session has declined crash detection", async () => {
+  await using server = await quorateTarget().start();
+  await using client = await connect(server.endpoint);
+  const acquire = 'await new Mutex(client, "freed").acquire();';
+  for (const [ending, exit] of [
+    [`${acquire} process.on("SIGTERM", () => process.exit(0)); send();`, 0],
+    [`process.on("SIGTERM", async () => { ${acquire} process.exit(0); }); send();`, 0],
+    ['await new Mutex(client, "freed").runExclusive(() => new Promise(() => send("SIGUSR2")));', "SIGUSR2"],
+  ] as const) {
+    await client.kv.delete({ prefix: "kept/" });
+    const { result, stderr } = await run(
+      server.endpoint,
+      `const declining = await connect({ session: { ttl: "600s", revokeOnDisconnect: false } });
+      await new Promise((held) => new Mutex(declining.client, "kept").runExclusive(() => new Promise(() => held())));
+      const { client } = await connect();
+      ${ending}`,
+    );
+    assert.deepEqual(result, [exit, ""], stderr);
+    await waitFor("the lock is free", async () => (await client.kv.count({ prefix: "freed/" })) === 0);
+    await assert.rejects(new Mutex(client, "kept").acquire({ timeout: 200 }), { name: "TimeoutError" });
+  }
+});
