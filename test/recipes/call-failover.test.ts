@@ -221,7 +221,8 @@ simulate("calls spill over in proportion to lost capacity, also for a client tha
 simulate("ejected instances are lost capacity, and a small second choice is not overloaded", async (simulation) => {
   const { resolve } = await startZones(simulation, { a: 4, b: 1, c: 13 });
   const resolver = await resolve({ preferredZones: ["a", "b"], ejection: { duration: "1h", maxDuration: "1h" } });
-  assert.deepEqual(await zoneShares(resolver), { a: 80, b: 16, c: 4 });
+  // The cycle has 85 turns, and may begin anywhere.
+  assert.deepEqual(await tally(85, () => resolver.run(async ({ zone }) => zone!)), { a: 68, b: 14, c: 3 });
   for (let ejected = 0; ejected < 3; ) {
     const { endpoint, end } = resolver.pick();
     if (endpoint.zone === "a") ejected += 1;

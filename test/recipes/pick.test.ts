@@ -50,7 +50,7 @@ test("weighted: in exact proportion, evenly spread, and nothing for weight 0", (
   const strategy = weightedStrategy();
   const three = [candidate("a", 5), candidate("b", 1), candidate("c", 1)];
   const order = Array.from({ length: 7 }, () => strategy.pick(three, undefined, systemRandom).key).join("");
-  assert.match(order, /^aa(bac|cab)aa$/);
+  assert.match(order.repeat(2), /aa(bac|cab)aa/, "the cycle may begin anywhere");
   assert.deepEqual(tally(strategy, three, 70), { a: 50, b: 10, c: 10 });
   assert.deepEqual(tally(weightedStrategy(), [candidate("a", 0), candidate("b", 2)], 5), { a: 0, b: 5 });
   assert.deepEqual(tally(weightedStrategy(), [candidate("a", 0), candidate("b", 0)], 4), { a: 2, b: 2 });

@@ -69,6 +69,9 @@ export function createPicker(strategy: LoadBalancingStrategy | undefined = "weig
   return (candidates, affinity) => builtIn.pick(candidates, affinity, random);
 }
 
+/** The first pick by weight is accurate to one part in this many. */
+const maxSkippedTurns = 1000;
+
 const drawOffset = (random: Random): number => Math.floor(random.next() * 2 ** 20);
 
 /** Picks the endpoints in turn, ignoring differences between positive weights. */
@@ -88,18 +91,16 @@ export function randomStrategy(): PickStrategy {
   return { pick: (candidates, _, source) => candidates[Math.floor(source.next() * candidates.length)]! };
 }
 
-/** Picks the endpoint with the fewest in-flight calls relative to its weight. Ties are broken by round robin. */
+/** Picks the endpoint with the fewest in-flight calls relative to its weight. Ties take turns by weight. */
 export function leastPendingStrategy(): PickStrategy {
-  const turns = roundRobinStrategy();
-  const load = ({ pending, weight }: PickCandidate): number => (pending + 1) / Math.max(weight, Number.MIN_VALUE);
+  const turns = weightedStrategy();
+  const load = (calls: number, weight: number): number => calls / Math.max(weight, Number.EPSILON);
   return {
     pick: (candidates, affinity, random) => {
-      const least = Math.min(...candidates.map(load));
-      return turns.pick(
-        candidates.filter((candidate) => load(candidate) === least),
-        affinity,
-        random,
-      );
+      // A difference of less than one call is a tie. Otherwise sequential calls would all go to the heaviest endpoint.
+      const limit = Math.min(...candidates.map(({ pending, weight }) => load(pending + 1, weight)));
+      const tied = candidates.filter(({ pending, weight }) => load(pending, weight) < limit);
+      return turns.pick(tied, affinity, random);
     },
   };
 }
@@ -114,8 +115,14 @@ export function weightedStrategy(): PickStrategy {
   // Ties are broken from a random offset, so that clients that start together do not all pick the same instance.
   let offset: number | undefined;
   return {
-    pick: (candidates, _, random) => {
-      offset ??= drawOffset(random);
+    pick(candidates, affinity, random) {
+      if (offset === undefined) {
+        offset = drawOffset(random);
+        // A cycle begins with the heaviest endpoint, which would get all calls of short-lived clients.
+        const isEven = candidates.every(({ weight }) => weight === candidates[0]!.weight);
+        const skips = isEven ? 0 : drawOffset(random) % maxSkippedTurns;
+        for (let turn = 0; turn < skips; turn++) this.pick(candidates, affinity, random);
+      }
       const total = candidates.reduce((sum, { weight }) => sum + weight, 0);
       const weightOf = ({ weight }: PickCandidate): number => (total === 0 ? 1 : weight);
       let best = candidates[0]!;
@@ -124,7 +131,8 @@ export function weightedStrategy(): PickStrategy {
         const candidate = candidates[(offset + index) % candidates.length]!;
         const credit = (credits.get(candidate.key) ?? 0) + weightOf(candidate);
         credits.set(candidate.key, credit);
-        if (credit > bestCredit) {
+        // Rounding errors of fractional weights must not break a tie, or the cycle would not repeat exactly.
+        if (credit > bestCredit + total * 1e-9) {
           best = candidate;
           bestCredit = credit;
         }
