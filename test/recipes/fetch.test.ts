@@ -382,7 +382,7 @@ eachTarget((world) => {
     await waitFor("it is back", async () => (await tally(4, () => bodyOf(recovering("http://billing/"))))["a"] === 2);
   });
 
-  test("an abort ends the request or its body with the signal's reason, and only a timeout ejects", async () => {
+  test("an abort ends the request or its body with the signal's reason, and a timeout ejects at once", async () => {
     const open: IncomingMessage[] = [];
     using silent = await startHttp((request, response) => {
       open.push(request);

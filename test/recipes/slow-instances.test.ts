@@ -1,6 +1,7 @@
 // Calls by service name to instances that do not connect, respond slowly, or fail after the response has begun.
 import assert from "node:assert/strict";
 import { once } from "node:events";
+import type { ServerResponse } from "node:http";
 import { createServer as createSecureServer } from "node:https";
 import { type AddressInfo, createServer, type Socket } from "node:net";
 import { text } from "node:stream/consumers";
@@ -9,11 +10,11 @@ import { gzipSync } from "node:zlib";
 import * as grpc from "@grpc/grpc-js";
 import { createClient } from "nice-grpc";
 import { type ResolutionDiagnostics, resolutionChannel } from "../../recipes/diagnostics.ts";
-import { type FetchOptions, type GrpcChannelOptions, Registry } from "../../recipes/index.ts";
+import { type FetchOptions, type GrpcChannelOptions, Registry, type ServiceRequestInit } from "../../recipes/index.ts";
 import { rejection } from "../sdk/harness.ts";
 import { TestPki } from "../server/transport/support/certificates.ts";
 import { TcpProxy } from "../support/tcp-proxy.ts";
-import { waitFor } from "../support/wait.ts";
+import { sleep, waitFor } from "../support/wait.ts";
 import {
   type Backend,
   callUnary,
@@ -132,10 +133,10 @@ eachTarget((world) => {
   // These wait for the default attempt timeout of 10 s, at the same time.
   // A caller's limit replaces it, because silence does not distinguish a slow request from a frozen instance.
   describe("a caller's own limit", { concurrency: true }, () => {
-    test("a slow GET with a signal runs once, while later requests avoid its silent instance", async (t) => {
+    test("a slow GET with a signal keeps waiting, while later requests avoid its silent instance", async (t) => {
       const pending: (() => void)[] = [];
       using slow = await startHttp((_, response) => pending.push(() => response.end("report")));
-      using other = await startHttp(({ url }, response) => response.end(`other ${url}`));
+      using other = await startHttp(({ url }, response) => url === "/report" || response.end(`other ${url}`));
       const [registry, service] = [
         new Registry(await world.connect()),
         `${world.prefix()}${world.server.endpoint.split(":").pop()}`,
@@ -165,6 +166,22 @@ eachTarget((world) => {
       assert.deepEqual(await Promise.all(reports.map(bodyOf)), ["report", "report"]);
     });
 
+    test("a slow write with a signal is not hedged", async () => {
+      const pending: ServerResponse[] = [];
+      using slow = await startHttp((_, response) => pending.push(response));
+      using other = await startHttp((_, response) => response.end("twice"));
+      await using fetch = await setUpFetch([slow.address, other.address], { connectionAttemptDelay: "1m" });
+      const inits: ServiceRequestInit[] = [
+        ...["POST", "PATCH", "PUT", "DELETE"].map((method) => ({ method })),
+        { idempotent: false },
+      ];
+      const writes = inits.map(async (init) => (await fetch(new Request("http://billing/"), init)).text());
+      await waitFor("all arrive", () => pending.length === inits.length);
+      await sleep(12_000);
+      for (const response of pending) response.end("once");
+      assert.deepEqual(new Set(await Promise.all(writes)), new Set(["once"]));
+    });
+
     test("an idempotent call moves on when the registration of its silent instance expires", async () => {
       let arrived = 0;
       using frozen = await startHttp(() => arrived++);
@@ -183,7 +200,7 @@ eachTarget((world) => {
       const channel = registry.createGrpcChannel(grpc, service, { definition: ledgerDefinition, ...options });
       const ledger = new grpc.Client(service, grpc.credentials.createInsecure(), { channelOverride: channel });
       const calls = Promise.all([
-        bodyOf(fetch("http://billing/", { signal: AbortSignal.timeout(60_000) })),
+        bodyOf(fetch("http://billing/", { method: "PUT", signal: AbortSignal.timeout(60_000) })),
         callUnary(ledger, "get", "x", { deadline: Date.now() + 60_000 }),
       ]).finally(() => channel.close());
       await waitFor("both arrive", () => arrived === 2);

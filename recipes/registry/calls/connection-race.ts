@@ -1,6 +1,7 @@
 // One attempt of a call. While its instance does not accept the connection, connections to other instances are started
 // in parallel, as in Happy Eyeballs (RFC 8305). The request is sent only on the first one that is established, so this
 // is safe for any method. A short connect timeout would instead make a slow link unusable.
+// Only a hedge, which is a race of its own, sends the request a second time.
 
 import { repeat, systemClock, type Timer } from "../../../sdk/internal/clock.ts";
 import type { ServiceEndpoint } from "../catalog/endpoint.ts";
@@ -31,7 +32,7 @@ export const isUnconnected = (end: AttemptEnd): boolean => end === "unreachable"
 const verdicts: { readonly [End in AttemptEnd]: Verdict | undefined } = {
   success: "success",
   error: "error",
-  unavailable: "failure",
+  unavailable: "unavailable",
   unreachable: "unreachable",
   connectTimeout: "unreachable",
   reset: "failure",
@@ -50,6 +51,8 @@ export interface AttemptResult {
 export interface Attempt extends AttemptResult {
   /** How the rest of a response ends that has begun successfully. It decides the verdict, but causes no retry. */
   readonly bodyEnd?: Promise<AttemptResult> | undefined;
+  /** Whether the response has the requested content, so that it may replace a request that is still pending. */
+  readonly hasContent?: boolean | undefined;
   /** Releases the response of an attempt that is retried. */
   discard?(): void;
 }
@@ -65,6 +68,10 @@ export interface ConnectionGate {
 export interface Call<A extends Attempt> {
   /** Whether the call may be executed twice, and its request can be sent again. */
   readonly isRepeatable: boolean;
+  /** Whether a repeatable call may also run on two instances at once. */
+  readonly isHedgeable?: boolean | undefined;
+  /** A stream or an upload may get no response for any time, so its cancellation shows nothing about its instance. */
+  readonly isStream?: boolean | undefined;
   readonly affinity?: string | undefined;
   /** The path of the URL or of the gRPC method. */
   readonly route?: string | undefined;
@@ -81,6 +88,9 @@ export interface RaceOptions {
   readonly pickNext: () => ActivePick | undefined;
   /** Whether a timeout would be retried on another instance. */
   readonly mayRetry: () => boolean;
+  /** Picks an instance for a second request, if the retry budget allows one. */
+  readonly pickHedge: () => ActivePick | undefined;
+  readonly onHedgeLost: () => void;
   /** Receives the time that the winner took to establish a new connection. */
   readonly onConnected: (connectMs: number) => void;
 }
@@ -110,6 +120,9 @@ export class ConnectionRace<A extends Attempt> {
   #started = 0;
   #winner: Entrant | undefined;
   #timer: Timer | undefined;
+  /** Ends the winner's request. Set while that is pending. */
+  #abandon: (() => void) | undefined;
+  #hedge: ConnectionRace<A> | undefined;
   #settle!: (result: Promise<A>) => void;
 
   constructor(call: Call<A>, first: ActivePick, options: RaceOptions) {
@@ -119,6 +132,14 @@ export class ConnectionRace<A extends Attempt> {
       this.#settle = resolve;
     });
     void this.#run(first);
+  }
+
+  /** Ends a hedge without a verdict on its instance. */
+  cancel(): void {
+    for (const { pick, cancel } of this.#running) {
+      pick.end();
+      (cancel ?? this.#abandon)?.();
+    }
   }
 
   async #run(pick: ActivePick): Promise<void> {
@@ -131,6 +152,8 @@ export class ConnectionRace<A extends Attempt> {
     });
     // A rejection reaches the caller through `result`.
     const attempt = await attempting.catch(() => undefined);
+    if (attempt?.end === "success") pick.onResponse();
+    if (attempt?.end === "canceled" && !this.#call.isStream) pick.onAbort();
     if (attempt !== undefined) reportVerdict(entrant, attempt);
     pick.end();
     if (this.#winner === undefined && attempt !== undefined && isUnconnected(attempt.end) && this.#running.size > 1) {
@@ -139,7 +162,9 @@ export class ConnectionRace<A extends Attempt> {
     }
     if (!this.#decide(entrant)) return;
     this.#timer?.cancel();
+    this.#abandon = undefined;
     this.#settle(attempting);
+    this.#hedge?.cancel();
   }
 
   #startNext(): void {
@@ -169,20 +194,44 @@ export class ConnectionRace<A extends Attempt> {
 
   #onConnected(entrant: Entrant, abandon: () => void): boolean {
     if (!this.#decide(entrant)) return false;
+    this.#abandon = abandon;
     if (entrant.cancel !== undefined) this.#options.onConnected(systemClock.nowMs() - entrant.startMs);
     entrant.cancel = undefined;
     const { suspectAfterMs } = this.#call;
     if (suspectAfterMs !== undefined)
-      this.#timer = systemClock.setTimer(suspectAfterMs, () => this.#onSilent(entrant.pick, abandon), { ref: true });
+      this.#timer = systemClock.setTimer(suspectAfterMs, () => this.#onSilent(entrant.pick, suspectAfterMs), {
+        ref: true,
+      });
     return true;
   }
 
   /** A slow instance keeps its registration. A frozen one loses it, and its call is then better repeated elsewhere. */
-  #onSilent(pick: ActivePick, abandon: () => void): void {
+  #onSilent(pick: ActivePick, suspectAfterMs: number): void {
     pick.suspect();
-    this.#timer = repeat(systemClock, expiryCheckMs, () => pick.isExpired() && this.#options.mayRetry() && abandon(), {
-      ref: true,
-    });
+    const check = (): void => {
+      if (pick.isExpired() && this.#options.mayRetry()) this.#abandon?.();
+      else if (this.#hedge === undefined && pick.silentForMs() >= suspectAfterMs) void this.#runHedge();
+    };
+    this.#timer = repeat(systemClock, expiryCheckMs, check, { ref: true });
+  }
+
+  /** Sends the request to a second instance. The first may be a long poll, so it continues unless the second succeeds. */
+  async #runHedge(): Promise<void> {
+    const { pickHedge, onHedgeLost } = this.#options;
+    const pick = pickHedge();
+    if (pick === undefined) return;
+    const call = { ...this.#call, suspectAfterMs: undefined };
+    this.#hedge = new ConnectionRace(call, pick, { ...this.#options, pickNext: () => undefined });
+    const { result } = this.#hedge;
+    // A rejection reaches the caller through `result`.
+    const attempt = await result.catch(() => undefined);
+    if (attempt === undefined || (attempt.hasContent && this.#abandon !== undefined)) {
+      this.#settle(result);
+      return this.#abandon?.();
+    }
+    attempt.discard?.();
+    if (isUnconnected(attempt.end)) this.#hedge = undefined;
+    else onHedgeLost();
   }
 
   /** Makes `entrant` the winner unless there is one, and returns whether it is. */

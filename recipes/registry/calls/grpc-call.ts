@@ -131,9 +131,10 @@ export class BalancedCall implements GrpcCall {
     const attempt = (endpoint: ServiceEndpoint, gate: ConnectionGate) => this.#attempt(endpoint, gate, metadata);
     const { attemptTimeoutMs } = this.#context.policy;
     const suspectAfterMs = this.#isUnary && this.#timeoutMs > attemptTimeoutMs ? attemptTimeoutMs : undefined;
+    const isStream = !this.#isUnary;
     for (let round = 1; ; round++) {
       const last = await this.#context.caller
-        .run({ isRepeatable: isIdempotent && !requestStream, route: path, signal, suspectAfterMs, attempt })
+        .run({ isRepeatable: isIdempotent && !requestStream, isStream, route: path, signal, suspectAfterMs, attempt })
         .catch((error: unknown) => this.#notSent(`failed to call ${this.#context.caller.service}: ${reasonOf(error)}`));
       if (!isUnconnected(last.end) || !metadata.getOptions().waitForReady || this.#context.isClosed()) {
         // Leave the promise chain, so that an exception in the application's callback is an uncaught exception.

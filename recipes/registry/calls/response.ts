@@ -2,6 +2,7 @@
 // specifies.
 import type { IncomingMessage } from "node:http";
 import { pipeline, type Readable, type Transform } from "node:stream";
+import type { ReadableByteStreamController } from "node:stream/web";
 import zlib from "node:zlib";
 import { FetchError } from "./fetch-error.ts";
 import { StreamedBody } from "./request-body.ts";
@@ -42,6 +43,7 @@ export function toResponse(message: IncomingMessage, request: OutgoingRequest, i
 export function located(response: Response, url: string, redirected: boolean): Response {
   const clone = (): Response => located(Response.prototype.clone.call(response), url, redirected);
   return Object.defineProperties(response, {
+    type: { value: "basic" },
     url: { value: url },
     redirected: { value: redirected },
     clone: { value: clone },
@@ -63,43 +65,55 @@ function decoded(message: IncomingMessage): Readable {
   return steps.reduce<Readable>((source, create) => pipeline(source, create!(), () => undefined), message);
 }
 
+/** Closes the connection of a body that has been garbage collected before its end. */
+const unreadBodies = new FinalizationRegistry<() => void>((cancel) => cancel());
+
 function toWebStream(message: IncomingMessage, { url, signal }: OutgoingRequest): ReadableStream<Uint8Array> {
   const source = decoded(message);
-  let isCanceled = false;
-  return new ReadableStream(
-    {
-      type: "bytes",
-      start(controller) {
-        const onError = (error: Error): void => {
-          const reason = `the response body is incomplete: ${error.message}`;
-          controller.error(
-            signal?.aborted ? signal.reason : new FetchError("CONNECTION_FAILED", url, reason, true, error),
-          );
-        };
-        if (source.errored) return onError(source.errored);
-        source.on("error", onError);
-        source.on("data", (chunk: Buffer) => {
-          if (isCanceled) return;
-          // A byte stream takes over the chunk's memory, which Node.js may share with other data, so it gets a copy.
-          controller.enqueue(new Uint8Array(chunk));
-          if (controller.desiredSize! <= 0) source.pause();
-        });
-        source.on("end", () => {
-          if (isCanceled) return;
-          controller.close();
-          (controller.byobRequest as { respond(bytes: number): void } | null | undefined)?.respond(0);
-        });
-      },
-      pull: () => void source.resume(),
-      cancel() {
-        isCanceled = true;
-        // Otherwise a decoder's pipeline aborts the request, which looks like a reset by the instance.
-        message.destroy();
-        source.destroy();
-      },
+  // The socket holds these closures, so they hold the stream only while a read waits. It is otherwise collectable.
+  let weak: WeakRef<ReadableByteStreamController> | undefined;
+  let waiting: ReadableByteStreamController | undefined;
+  const cancel = (): void => {
+    weak = waiting = undefined;
+    // Otherwise a decoder's pipeline aborts the request, which looks like a reset by the instance.
+    message.destroy();
+    source.destroy();
+  };
+  const onError = (error: Error): void => {
+    const reason = `the response body is incomplete: ${error.message}`;
+    const failure = signal?.aborted ? signal.reason : new FetchError("CONNECTION_FAILED", url, reason, true, error);
+    weak?.deref()?.error(failure);
+    weak = waiting = undefined;
+  };
+  const onEnd = (): void => {
+    waiting?.close();
+    (waiting?.byobRequest as { respond(bytes: number): void } | null | undefined)?.respond(0);
+  };
+  source.on("error", onError).on("end", onEnd);
+  source.on("close", () => unreadBodies.unregister(source));
+  source.on("data", (chunk: Buffer) => {
+    const controller = weak?.deref();
+    waiting = undefined;
+    // A byte stream takes over the chunk's memory, which Node.js may share with other data, so it gets a copy.
+    controller?.enqueue(new Uint8Array(chunk));
+    if (controller === undefined || controller.desiredSize! <= -bodyBufferBytes) source.pause();
+  });
+  // With the default high-water mark of 0, `pull` means that a read waits.
+  return new ReadableStream({
+    type: "bytes",
+    start(controller) {
+      weak = new WeakRef(controller);
+      if (source.errored) onError(source.errored);
+      else unreadBodies.register(controller, cancel, source);
     },
-    { highWaterMark: bodyBufferBytes },
-  );
+    pull(controller) {
+      waiting = controller;
+      if (signal?.aborted) onError(new Error("aborted"));
+      else if (source.readableEnded) onEnd();
+      else source.resume();
+    },
+    cancel,
+  });
 }
 
 export const isRedirect = ({ statusCode = 0, headers }: IncomingMessage): boolean =>
@@ -108,8 +122,9 @@ export const isRedirect = ({ statusCode = 0, headers }: IncomingMessage): boolea
 const bodyHeaders = ["content-encoding", "content-language", "content-length", "content-location", "content-type"];
 const credentialHeaders = ["authorization", "cookie", "proxy-authorization"];
 
-/** Returns the request that follows a redirect. */
-export function redirected(request: OutgoingRequest, { statusCode, headers }: IncomingMessage): OutgoingRequest {
+/** Returns the request that follows a redirect. `isStatic`: whether the source of its body can be read again. */
+export function redirected(request: OutgoingRequest, message: IncomingMessage, isStatic: boolean): OutgoingRequest {
+  const { statusCode, headers } = message;
   const reject = (reason: string): never => {
     throw new FetchError("REDIRECT_FAILED", request.url, reason, true);
   };
@@ -121,7 +136,8 @@ export function redirected(request: OutgoingRequest, { statusCode, headers }: In
   }
   const { method } = request;
   const isGet = statusCode === 303 ? method !== "GET" && method !== "HEAD" : statusCode! <= 302 && method === "POST";
-  if (!isGet && request.body instanceof StreamedBody) reject("a streamed request body cannot be sent again");
+  if (!isGet && !isStatic && request.body instanceof StreamedBody)
+    reject("a streamed request body cannot be sent again");
   const dropped = [...(isGet ? bodyHeaders : []), ...(url.origin === request.url.origin ? [] : credentialHeaders)];
   const kept = Object.fromEntries(Object.entries(request.headers).filter(([name]) => !dropped.includes(name)));
   return { ...request, url, headers: kept, ...(isGet ? { method: "GET", body: undefined } : {}) };

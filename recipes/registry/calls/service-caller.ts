@@ -24,7 +24,8 @@ export interface ServiceCallOptions extends LoadBalancingOptions {
    * Default: `"10s"`, unless the caller limits the call itself: with a `signal`, which every `Request` object has, or
    * with a gRPC deadline. A call with a generic definition of nice-grpc is assumed to have a signal. Such a call keeps
    * waiting, without a deadline for at most 5 minutes. Its instance is ejected after 10 s if no other call succeeds
-   * there. An idempotent call is then retried once the instance's registration expires.
+   * there. An idempotent call is then retried once the instance's registration expires. An HTTP read is also sent to
+   * a second instance, whose successful response is used if it arrives first.
    */
   readonly attemptTimeout?: Duration | undefined;
   /** How long it may take to connect to an instance, including TLS. `Infinity` disables it. Default: `"5s"`. */
@@ -172,10 +173,10 @@ export class ServiceCaller {
     const pauseMs = shortPauseMs(resolver, route);
     if (pauseMs > 0) await sleep(clock, pauseMs, signal);
     const tried = new Set<string>();
-    const pickUntried = (): ActivePick | undefined => {
-      const next = tryPick(resolver, call, tried);
-      if (next === undefined || tried.has(next.endpoint.key)) return void next?.end();
-      tried.add(next.endpoint.key);
+    const pickUntried = (keys = tried): ActivePick | undefined => {
+      const next = tryPick(resolver, call, keys);
+      if (next === undefined || keys.has(next.endpoint.key)) return void next?.end();
+      keys.add(next.endpoint.key);
       return next;
     };
     const onConnected = (connectMs: number): void => {
@@ -188,10 +189,23 @@ export class ServiceCaller {
     const mayRetry = (): boolean =>
       this.#mayRetry(call, { end: "timeout" }, usedAttempts + 1) &&
       resolver.endpoints.some(({ key }) => !tried.has(key));
+    // Long polls lose their hedges all the time, so hedges use up no instance of a retry, and only half of the budget.
+    const hasSpareTokens = (): boolean => this.#tokens > maxTokens / 2;
+    const onHedgeLost = (): void => this.#account("timeout", hasSpareTokens());
     for (;;) {
+      let hedged: Set<string> | undefined;
+      const pickHedge = () =>
+        call.isHedgeable && hasSpareTokens() && mayRetry() ? pickUntried((hedged ??= new Set(tried))) : undefined;
       tried.add(pick.endpoint.key);
       const startMs = clock.nowMs();
-      const options = { delayMs: this.#attemptDelayMs, pickNext: pickUntried, mayRetry, onConnected };
+      const options = {
+        delayMs: this.#attemptDelayMs,
+        pickNext: pickUntried,
+        mayRetry,
+        pickHedge,
+        onHedgeLost,
+        onConnected,
+      };
       const attempt: A = await new ConnectionRace(call, pick, options).result;
       const wasSentBefore = result !== undefined && !isUnconnected(result.end);
       this.#account(attempt.end, wasSentBefore);

@@ -58,7 +58,7 @@ export interface ServiceRequestInit extends RequestInit {
   attemptTimeout?: Duration | undefined;
   /**
    * Whether the request may be executed twice. Set it for a POST with an idempotency key. Default: `true` for GET,
-   * HEAD, OPTIONS, PUT and DELETE (RFC 9110, section 9.2.2).
+   * HEAD, OPTIONS, PUT and DELETE (RFC 9110, section 9.2.2). An explicit `true` also allows hedging, as for a GET.
    */
   idempotent?: boolean | undefined;
   /** With the strategy `consistentHash`, requests with the same affinity go to the same instance. */
@@ -78,7 +78,10 @@ export interface ServiceFetch extends AsyncDisposable {
   close(): Promise<void>;
 }
 
-const idempotentMethods = ["GET", "HEAD", "OPTIONS", "PUT", "DELETE"];
+const safeMethods = ["GET", "HEAD", "OPTIONS"];
+const idempotentMethods = [...safeMethods, "PUT", "DELETE"];
+/** Any other status of a hedge, such as 202 or 404, may only mean that the first instance has the job or the session. */
+const contentStatuses = [200, 206, 304];
 /** The limit of the Fetch Standard. */
 const maxRedirects = 20;
 
@@ -137,7 +140,7 @@ class FetchClient {
     const signal = (init?.signal === undefined ? (input as Partial<Request>).signal : init.signal) ?? undefined;
     signal?.throwIfAborted();
     const isStatic = init?.body != null && !(Symbol.asyncIterator in Object(init.body));
-    const body = request.body === null ? undefined : await readAhead(request.body, isStatic, signal);
+    let body = request.body === null ? undefined : await readAhead(request.body, isStatic, signal);
     const headers = Object.fromEntries(request.headers);
     if (init?.body instanceof Blob) headers["content-length"] = String(init.body.size);
     let outgoing: OutgoingRequest = { url, method: request.method, headers, body, signal, signalOwner: input };
@@ -151,7 +154,14 @@ class FetchClient {
           const reason = redirects === 0 ? 'redirected, but `redirect` is "error"' : "too many redirects";
           throw new FetchError("REDIRECT_FAILED", outgoing.url, reason, true);
         }
-        outgoing = redirected(outgoing, message);
+        outgoing = redirected(outgoing, message, isStatic);
+        if (outgoing.body instanceof StreamedBody) {
+          // A large blob or form is encoded again, which gives a form another boundary.
+          const again = new Request(url, { ...init, method: request.method });
+          body = await readAhead(again.body!, true, signal);
+          const type = init?.body instanceof FormData && { "content-type": again.headers.get("content-type")! };
+          outgoing = { ...outgoing, body, headers: { ...outgoing.headers, ...type } };
+        }
         service = this.#route(outgoing.url, true);
       }
     } catch (error) {
@@ -161,7 +171,8 @@ class FetchClient {
     const response = await this.#globalFetch.call(globalThis, outgoing.url, {
       method: outgoing.method,
       headers: outgoing.headers,
-      body: (outgoing.body as Buffer | undefined) ?? null,
+      body: outgoing.body instanceof StreamedBody ? outgoing.body.chunks() : (outgoing.body ?? null),
+      duplex: "half",
       signal: signal ?? null,
     });
     return located(response, response.url, true);
@@ -238,6 +249,8 @@ class FetchClient {
     try {
       const last = await this.#callerOf(service).run<HttpAttempt>({
         isRepeatable: (init?.idempotent ?? idempotentMethods.includes(method)) && !(body instanceof StreamedBody),
+        isHedgeable: init?.idempotent ?? safeMethods.includes(method),
+        isStream: body instanceof StreamedBody,
         affinity: init?.affinity,
         route: url.pathname,
         signal,
@@ -252,6 +265,7 @@ class FetchClient {
             number,
             address: formatDestination(destination),
             end: endOf(exchange),
+            hasContent: exchange.failure === undefined && contentStatuses.includes(exchange.message.statusCode!),
             pushback: exchange.failure === undefined ? pushbackOf(exchange) : undefined,
             bodyEnd: exchange.failure === undefined ? bodyEndOf(exchange).then((end) => ({ end })) : undefined,
             discard: () => exchange.failure ?? discard(exchange.message),

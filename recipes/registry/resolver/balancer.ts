@@ -3,13 +3,19 @@
 import type { Timing } from "../../internal/waiting.ts";
 import type { ServiceEndpoint } from "../catalog/endpoint.ts";
 import { type EjectionOptions, OutlierDetector, type Verdict } from "./outlier-detection.ts";
-import { PausedRoutes } from "./paused-routes.ts";
+import { PausedRoutes, patternOf } from "./paused-routes.ts";
 import type { LoadBalancingStrategy, PickCandidate } from "./pick.ts";
 import type { Pushback } from "./pushback.ts";
 import { ZonePicker } from "./zone-picker.ts";
 
 /** Limits the outage that a mistaken `Retry-After` can cause. */
 const maxPushbackMs = 60_000;
+/** This many cancellations of overdue calls, without a success in between, eject an endpoint. */
+const maxAborts = 3;
+/** A call is overdue after twice the service's recent response time, within these bounds. */
+const overdueMs = { min: 40, max: 1000 } as const;
+/** How long an error shows that its route fails on its endpoint. */
+const errorTtlMs = 30_000;
 
 /** A call in flight. */
 export interface ActivePick<M = unknown> {
@@ -18,6 +24,12 @@ export interface ActivePick<M = unknown> {
   end(verdict?: Verdict, pushback?: Pushback): void;
   /** Records a verdict that is known only after the end, because it depends on the response body. */
   report(verdict: Verdict | undefined, pushback?: Pushback): void;
+  /** Records that a successful response has begun. */
+  onResponse(): void;
+  /** Records that the caller canceled before a response, which may have been a timeout of its own. */
+  onAbort(): void;
+  /** The time since any call last succeeded on the endpoint. */
+  silentForMs(): number;
   /** Ejects the endpoint while the call continues, unless another call has succeeded there since this one began. */
   suspect(): void;
   /** Whether the endpoint's registration has expired, so that its process is dead or frozen. */
@@ -30,20 +42,25 @@ interface BalancerOptions {
   readonly ejection?: EjectionOptions | undefined;
 }
 
-/** An endpoint with its count of in-flight calls. The count survives updates of the same incarnation. */
+/** The state of an endpoint's calls. It survives updates of the same incarnation. */
+class Calls {
+  pending = 0;
+  lastSuccessMs = Number.NEGATIVE_INFINITY;
+  aborts = 0;
+  lastAbortMs = Number.NEGATIVE_INFINITY;
+  lastError: { readonly route: string; readonly verdict: Verdict; readonly atMs: number } | undefined;
+  isExpired = false;
+  pausedUntilMs = Number.NEGATIVE_INFINITY;
+  isUnreachable = false;
+}
+
 class Tracked<M> implements PickCandidate {
   readonly endpoint: ServiceEndpoint<M>;
   readonly key: string;
   readonly incarnation: string;
   readonly zone: string | undefined;
   readonly weight: number;
-  readonly calls: {
-    pending: number;
-    lastSuccessMs: number;
-    isExpired: boolean;
-    pausedUntilMs: number;
-    isUnreachable: boolean;
-  };
+  readonly calls: Calls;
 
   constructor(endpoint: ServiceEndpoint<M>, previous: Tracked<M> | undefined) {
     this.endpoint = endpoint;
@@ -51,16 +68,7 @@ class Tracked<M> implements PickCandidate {
     this.incarnation = endpoint.incarnation;
     this.zone = endpoint.zone;
     this.weight = endpoint.weight;
-    this.calls =
-      previous?.incarnation === endpoint.incarnation
-        ? previous.calls
-        : {
-            pending: 0,
-            lastSuccessMs: 0,
-            isExpired: false,
-            pausedUntilMs: Number.NEGATIVE_INFINITY,
-            isUnreachable: false,
-          };
+    this.calls = previous?.incarnation === endpoint.incarnation ? previous.calls : new Calls();
   }
 
   get pending(): number {
@@ -76,6 +84,8 @@ export class Balancer<M> {
   readonly #pausedRoutes = new PausedRoutes();
   #tracked: ReadonlyMap<string, Tracked<M>> = new Map();
   #candidates: readonly Tracked<M>[] = [];
+  /** The slowest recent response time. */
+  #responseMs = 0;
 
   constructor(timing: Timing, options: BalancerOptions, onEvent: (event: "failure" | "ejection") => void) {
     this.#timing = timing;
@@ -132,7 +142,10 @@ export class Balancer<M> {
         calls.lastSuccessMs = nowMs;
         this.#pausedRoutes.onSuccess(pausedUntilMs);
       }
-      const isEjection = this.#outliers.end(incarnation, verdict, startMs, nowMs);
+      const isError = route !== undefined && (verdict === "error" || verdict === "unavailable");
+      if (isError) calls.lastError = { route, verdict, atMs: nowMs };
+      const isExcused = isError && this.#failsEverywhere(patternOf(route), nowMs);
+      const isEjection = this.#outliers.end(incarnation, isExcused ? undefined : verdict, startMs, nowMs);
       if (pushback !== undefined) {
         const untilMs = nowMs + Math.min(pushback.delayMs, maxPushbackMs);
         // The cap on ejections can keep an ejected instance in use, but not a paused one.
@@ -159,9 +172,46 @@ export class Balancer<M> {
       report: (verdict, pushback) => {
         if (this.#tracked.get(endpoint.key)?.incarnation === incarnation) report(verdict, pushback);
       },
+      onResponse: () => this.#onResponse(calls, route, startMs),
+      onAbort: () => end(this.#countAbort(calls, startMs)),
+      silentForMs: () => this.#timing.clock.nowMs() - calls.lastSuccessMs,
       isExpired: () => calls.isExpired,
       suspect: () => (calls.lastSuccessMs < startMs ? report("failure") : undefined),
     };
+  }
+
+  #failsEverywhere(pattern: string, nowMs: number): boolean {
+    return this.#candidates.every(
+      ({ calls: { lastError } }) =>
+        lastError !== undefined && nowMs - lastError.atMs < errorTtlMs && patternOf(lastError.route) === pattern,
+    );
+  }
+
+  /** A route that works here shows that the endpoints where it was unavailable are at fault, unless it failed here too. */
+  #onResponse(own: Calls, route: string | undefined, startMs: number): void {
+    const nowMs = this.#timing.clock.nowMs();
+    this.#responseMs = Math.max(nowMs - startMs, this.#responseMs / 2);
+    own.lastSuccessMs = nowMs;
+    own.aborts = 0;
+    const hasFailedHere = own.lastError?.route === route;
+    for (const { calls, incarnation } of this.#candidates) {
+      if (route === undefined || calls.lastError?.route !== route) continue;
+      const { verdict, atMs } = calls.lastError;
+      calls.lastError = undefined;
+      if (hasFailedHere || verdict !== "unavailable" || calls.lastSuccessMs > atMs) continue;
+      if (this.#outliers.end(incarnation, "failure", atMs, nowMs)) this.#onEvent("ejection");
+    }
+  }
+
+  /** Each period of silence counts once, so calls that are canceled together are one abort. */
+  #countAbort(own: Calls, startMs: number): Verdict | undefined {
+    const nowMs = this.#timing.clock.nowMs();
+    const hasComparison = this.#candidates.some(({ calls }) => calls.lastSuccessMs > own.lastAbortMs);
+    const expectedMs = hasComparison ? Math.max(overdueMs.min, 2 * this.#responseMs) : overdueMs.max;
+    const silentMs = nowMs - Math.max(startMs, own.lastSuccessMs, own.lastAbortMs);
+    if (silentMs < Math.min(expectedMs, overdueMs.max)) return undefined;
+    own.lastAbortMs = nowMs;
+    return ++own.aborts >= maxAborts ? "failure" : undefined;
   }
 }
 

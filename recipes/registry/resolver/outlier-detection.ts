@@ -24,10 +24,11 @@ export interface EjectionOptions {
 /**
  * What a call shows about its instance.
  * - `error`: an internal error, which the request may have caused. Only a run of them ejects the instance.
- * - `failure`: a timeout, a reset or an "unavailable" response.
+ * - `unavailable`: 502 to 504 for a known route. Like `error`, until another instance serves that route.
+ * - `failure`: a timeout, a reset or any other "unavailable" response.
  * - `unreachable`: no connection could be established.
  */
-export type Verdict = "success" | "error" | "failure" | "unreachable";
+export type Verdict = "success" | "error" | "unavailable" | "failure" | "unreachable";
 
 /** Envoy's default for `consecutive_5xx`. */
 const maxConsecutiveErrors = 5;
@@ -86,7 +87,7 @@ export class OutlierDetector {
       if (ejection !== undefined && startMs >= ejection.sinceMs) this.#ejections.delete(incarnation);
       return false;
     }
-    if (verdict === "error" && ejection === undefined) {
+    if ((verdict === "error" || verdict === "unavailable") && ejection === undefined) {
       const errors = (this.#errors.get(incarnation) ?? 0) + 1;
       this.#errors.set(incarnation, errors);
       if (errors < maxConsecutiveErrors) return false;

@@ -9,7 +9,7 @@ const maxRoutesInARow = 5;
 const maxRoutes = 256;
 
 /** Takes each segment with a digit for an ID, so that `/orders/1` and `/orders/2` have the same pattern. */
-const patternOf = (route: string): string =>
+export const patternOf = (route: string): string =>
   route
     .split("/")
     .map((segment) => (/\d/.test(segment) ? "*" : segment))

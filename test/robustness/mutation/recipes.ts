@@ -716,6 +716,14 @@ export const recipeMutants: readonly RecipeMutant[] = [
     killedBy: ["fetch", "a POST that may have been sent is never retried"],
   },
   {
+    name: "recipes/write-is-hedged",
+    description: "A slow PUT or DELETE runs on two instances at once.",
+    file: "recipes/registry/calls/service-fetch.ts",
+    line: "init?.idempotent ?? safeMethods.includes(method)",
+    broken: "true",
+    killedBy: ["slow-instances", "a slow write with a signal is not hedged"],
+  },
+  {
     name: "recipes/every-grpc-method-is-idempotent",
     description: "A gRPC call is retried after it may have been executed, although its method is not idempotent.",
     file: "recipes/registry/calls/grpc-call.ts",
