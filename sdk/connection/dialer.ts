@@ -7,6 +7,7 @@
 import { once } from "node:events";
 import { type IncomingMessage, request } from "node:http";
 import type { Socket } from "node:net";
+import { Duplex } from "node:stream";
 import { connect as connectTls } from "node:tls";
 import {
   CallCredentials,
@@ -152,7 +153,8 @@ export function dial(
       isAtProxy = false;
       const ready = address.isTls ? adopt(startTls(connected, address, tls)) : connected;
       if (address.isTls) await once(ready, "secureConnect", { signal: connecting.signal });
-      onSession(channel, ready, (session) => {
+      const stream = wrapIfMocked(ready);
+      onSession(channel, stream, (session) => {
         responses = { bytes: 0, watchBytes: 0 };
         onPeerKnown(session, (isMember) => {
           isDirect = isMember;
@@ -170,7 +172,7 @@ export function dial(
           goaway = explainGoaway(code, debugData, tls, options.clock.wallMs());
         });
       });
-      return ready;
+      return stream;
     } catch (error) {
       socketError ??= error as Error;
       throw error;
@@ -216,6 +218,10 @@ export function dial(
     stopListening = onAbort(signal, () => fail(signal.reason));
   });
 }
+
+/** nock and MSW replace a socket's stream methods. HTTP/2 would bypass those, and use a handle that is not connected. */
+const wrapIfMocked = (socket: Socket): Socket =>
+  Object.hasOwn(socket, "_read") ? (Duplex.from({ readable: socket, writable: socket }) as Socket) : socket;
 
 function channelOptionsOf(options: ConnectionOptions): ChannelOptions {
   return {

@@ -105,7 +105,10 @@ async function openLoop(onEvent: () => void): Promise<readonly [Socket, Socket]>
   const server = createServer();
   await once(server.listen({ host, port: 0 }), "listening");
   const sender = connect({ host, port: (server.address() as AddressInfo).port, noDelay: true });
+  // With nock or MSW, a socket connects only when it is first written to.
+  sender.write("x");
   const [receiver] = (await once(server, "connection")) as [Socket];
+  await once(receiver, "data");
   server.close();
   for (const socket of [sender, receiver]) socket.on("error", () => undefined);
   return [sender, receiver.on("data", onEvent).on("close", onEvent)];
