@@ -15,6 +15,7 @@ import {
   renewalOf,
   withRenewal,
 } from "../connection/tls-source.ts";
+import { runDetached } from "../internal/async-context.ts";
 import { replaceFile } from "../internal/atomic-file.ts";
 import { type Timer, waitAtMost } from "../internal/clock.ts";
 import { expiryMsOf, firstIssuedMsOf, renewalTtlMsOf } from "../internal/renewable-certificate.ts";
@@ -57,7 +58,7 @@ export class CertificateRenewer {
 
   /** Begins the checks. Later calls do nothing. */
   start(): void {
-    this.#running ??= this.#check();
+    this.#running ??= runDetached(() => this.#check());
   }
 
   /** Lets a renewal in flight finish, for at most `timeoutMs`: a short-lived process would otherwise never complete one. */

@@ -10,6 +10,7 @@ import type { Connection } from "../connection/connection.ts";
 import type { Endpoint } from "../connection/endpoint.ts";
 import { CallFailure } from "../connection/grpc-status.ts";
 import { InvalidArgumentError } from "../errors.ts";
+import { runDetached } from "../internal/async-context.ts";
 import type { Timer } from "../internal/clock.ts";
 import { dialsOwnMachine } from "../internal/loopback.ts";
 import { clusterMethods } from "./methods.ts";
@@ -67,7 +68,7 @@ export class Membership {
     this.#timer = clock.setTimer(delayMs * (1 - random.next() / 5), async () => {
       const timer = this.#timer;
       const connection = pool.connected?.connection;
-      const list = connection && (await this.#read(connection, false));
+      const list = connection && (await runDetached(() => this.#read(connection, false)));
       if (this.#timer !== timer) return;
       this.start(intervalMs);
       if (list !== undefined) this.adopt(list);

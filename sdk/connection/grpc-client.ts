@@ -1,10 +1,8 @@
 // Makes calls on a channel through nice-grpc and the user's middleware. Messages are passed in and out as bytes, and
 // every error becomes a CallFailure. This module and dialer.ts load the gRPC packages, so they are imported on demand.
-import { Client } from "@grpc/grpc-js";
 import {
   type CallOptions,
   type Channel,
-  type ClientFactory,
   type ClientMiddleware,
   createClientFactory,
   ClientError as GrpcError,
@@ -28,6 +26,7 @@ import { GetBatcher } from "./get-batcher.ts";
 import { CallFailure, classifyStatus, grpcStatus, LocalFailure, ProxyFailure } from "./grpc-status.ts";
 import { maxPipelineMessageBytes, Pipeline, pipelinePath } from "./pipeline.ts";
 import { readTls } from "./tls-source.ts";
+import { bypassTracers, isTraced } from "./untraced-call.ts";
 
 export async function connect(
   address: Address,
@@ -69,7 +68,7 @@ function toGrpcError(error: unknown, path: string): unknown {
 
 const abortError = (): Error => new DOMException("The operation has been aborted", "AbortError");
 
-/** The innermost middleware. It fills in the {@link CallRecord}. */
+/** Runs below the user's middleware, and fills in the {@link CallRecord}. */
 const recorder: ClientMiddleware<RecordOption> = async function* (call, options) {
   const record = options[recordOption];
   if (record === undefined) throw new Error("middleware must pass its options to call.next()");
@@ -177,7 +176,7 @@ class GrpcClient implements Transport {
   readonly #dialed: Dialed;
   readonly #clock: Clock;
   readonly #url: string;
-  readonly #factory: ClientFactory<RecordOption>;
+  readonly #middleware: readonly ClientMiddleware[];
   readonly #messageTypes: ConnectionOptions["messageTypes"];
   readonly #unaryStubs = new Map<string, Stub>();
   readonly #streamStubs = new Map<string, Stub>();
@@ -188,12 +187,11 @@ class GrpcClient implements Transport {
 
   constructor(dialed: Dialed, url: string, options: ConnectionOptions) {
     const { isDirect } = dialed;
-    const { clock, middleware = [], messageTypes, pipeline = !isInstrumented() } = options;
+    const { clock, middleware = [], messageTypes, pipeline = !isTraced() } = options;
     this.#dialed = dialed;
     this.#clock = clock;
     this.#url = url;
-    // nice-grpc runs the middleware that was added last first.
-    this.#factory = middleware.reduceRight((factory, next) => factory.use(next), createClientFactory().use(recorder));
+    this.#middleware = middleware;
     // Without middleware nothing reads the messages here, so they stay encoded.
     this.#messageTypes = middleware.length === 0 ? undefined : messageTypes;
     this.isDirect = isDirect;
@@ -211,7 +209,7 @@ class GrpcClient implements Transport {
     const maxSendBytes = limitOf(channelOptions["grpc.max_send_message_length"]);
     if (Math.min(maxReceiveBytes, maxSendBytes) < maxPipelineMessageBytes) return undefined;
     // Middleware sees the calls, not the stream that carries them.
-    const stub = this.#createStub(createClientFactory().use(recorder), pipelinePath, true, rawTypes);
+    const stub = this.#createStub([], pipelinePath, true, rawTypes);
     return new Pipeline({
       start: (messages, signal) => this.#stream(stub, messages, { signal }),
       clock: { nowMs: () => clock.nowMs(), nextTurn: nextIoTurn },
@@ -355,12 +353,12 @@ class GrpcClient implements Transport {
     const stubs = isStream ? this.#streamStubs : this.#unaryStubs;
     const cached = stubs.get(path);
     if (cached !== undefined) return cached;
-    const stub = this.#createStub(this.#factory, path, isStream, this.#messageTypes?.get(path) ?? rawTypes);
+    const stub = this.#createStub(this.#middleware, path, isStream, this.#messageTypes?.get(path) ?? rawTypes);
     if (stubs.size < maxStubs) stubs.set(path, stub);
     return stub;
   }
 
-  #createStub(factory: ClientFactory<RecordOption>, path: string, isStream: boolean, types: MessageTypes): Stub {
+  #createStub(middleware: readonly ClientMiddleware[], path: string, isStream: boolean, types: MessageTypes): Stub {
     const method = {
       path,
       requestStream: isStream,
@@ -372,15 +370,15 @@ class GrpcClient implements Transport {
       options: {},
     };
     const channel = withResponseChecks(this.#dialed.channel, isStream);
+    const sender = isTraced() ? createClientFactory().use(bypassTracers(channel, types)) : createClientFactory();
+    // nice-grpc runs the middleware that was added last first.
+    const factory = middleware.reduceRight((inner, next) => inner.use(next), sender.use(recorder));
     return { types, invoke: factory.create({ method }, channel).method as Stub["invoke"] };
   }
 }
 
 /** A lease must be bound to the client's own connection. */
 const bindPath = "/quoratepb.LeaseBinding/Bind";
-
-/** OpenTelemetry's gRPC instrumentation sees only calls that have their own stream. It marks the methods that it wraps. */
-const isInstrumented = (): boolean => "__wrapped" in Client.prototype.makeUnaryRequest;
 
 const decline = (): PendingCall<undefined> => ({ response: Promise.resolve(undefined), cancel: () => "sent" });
 

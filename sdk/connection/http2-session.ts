@@ -133,7 +133,8 @@ export function adjustRequests(
   counts: ResponseCounts,
   onStream: (stream: ClientHttp2Stream) => void,
 ): void {
-  const request = session.request.bind(session);
+  // dd-trace wraps the method of each session, which would add a second span to calls, and one to untraced calls.
+  const request = (Object.getPrototypeOf(session) as ClientHttp2Session).request.bind(session);
   session.request = (headers, options) => {
     const stream = request(headers, options);
     onStream(stream);

@@ -11,11 +11,17 @@ export function bindContext<Args extends unknown[], T>(callback: (...args: Args)
   return (...args) => resource.runInAsyncScope(callback, undefined, ...args);
 }
 
+/** Marks the work of {@link runDetached}. Only a traced process has the storage, which slows down promises before Node.js 24. */
+export const detachedWork = sharedState(globalThis, "detached work", (): { storage?: AsyncLocalStorage<true> } => ({}));
+
 /**
  * Starts work that callers share, in the context in which this package was loaded. Each start has a resource of its own,
  * because `enterWith` modifies the current one.
  */
-export const runDetached = bindContext(<T>(start: () => T): T => bindContext(start)());
+export const runDetached = bindContext(
+  <T>(start: () => T): T =>
+    bindContext(() => (detachedWork.storage ? detachedWork.storage.run(true, start) : start()))(),
+);
 
 /** The storages that currently mark running work; see guarded-work.ts. */
 export const workStorages = () => sharedState(globalThis, "work storages", () => new Set<AsyncLocalStorage<unknown>>());

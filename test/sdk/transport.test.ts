@@ -78,14 +78,14 @@ eachTarget((world) => {
     assert(messages.some((message) => (message as { created?: boolean }).created === true));
   });
 
-  test("OpenTelemetry's gRPC instrumentation produces a span for a call", async () => {
+  test("OpenTelemetry's gRPC instrumentation produces a span only for the application's call", async () => {
     const program = `
       const { GrpcInstrumentation } = await import("@opentelemetry/instrumentation-grpc");
       const otel = await import("@opentelemetry/sdk-trace-base");
       const { connect } = await import(${JSON.stringify(new URL("../../sdk/index.js", import.meta.url))});
       const exporter = new otel.InMemorySpanExporter();
       const provider = new otel.BasicTracerProvider({ spanProcessors: [new otel.SimpleSpanProcessor(exporter)] });
-      new GrpcInstrumentation({ ignoreGrpcMethods: ["Check"] }).setTracerProvider(provider);
+      new GrpcInstrumentation().setTracerProvider(provider);
       const client = await connect({ endpoints: process.argv[1], ...${JSON.stringify(lenientLiveness)} });
       await client.kv.put("traced", "1");
       await client.close();
@@ -93,7 +93,7 @@ eachTarget((world) => {
       console.log(exporter.getFinishedSpans().map((span) => span.name).join("\\n"));`;
     const args = ["--input-type=module", "-e", program, world.server.endpoint];
     const { stdout } = await mustRun(process.execPath, args, { cwd: repositoryRoot });
-    assert.match(stdout, /^grpc\.etcdserverpb\.KV\/Put$/m);
+    assert.equal(stdout, "grpc.etcdserverpb.KV/Put\n");
   });
 });
 

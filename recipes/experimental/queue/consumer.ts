@@ -3,7 +3,7 @@
 import { setMaxListeners } from "node:events";
 import { type CallOptions, ClosedError, type Duration } from "../../../sdk/index.ts";
 import { createDeferred, onAbort, raceAbort } from "../../../sdk/internal/abort.ts";
-import { ContextEmitter } from "../../../sdk/internal/async-context.ts";
+import { ContextEmitter, runDetached } from "../../../sdk/internal/async-context.ts";
 import { keepAliveDuring, sleep } from "../../../sdk/internal/clock.ts";
 import type { Job } from "../../../sdk/internal/guarded-work.ts";
 import { callOptionNames, checkOptions, checkPositiveInteger } from "../../../sdk/internal/options.ts";
@@ -213,7 +213,7 @@ export class Consumer<T = string>
     for (;;) {
       await sleep(this.#context.client.clock, checkIntervalMs, signal, { ref: false });
       if (signal.aborted) return;
-      await monitor.check(signal);
+      await runDetached(() => monitor.check(signal));
     }
   }
 
