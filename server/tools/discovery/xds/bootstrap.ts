@@ -103,6 +103,8 @@ export function envoyBootstrap(options: EnvoyOptions): JsonObject {
     stat_prefix: "services",
     rds: { route_config_name: options.domain, config_source: adsSource },
     strip_any_host_port: true,
+    // nginx proxies with HTTP/1.0 by default, which Envoy would answer with 426.
+    http_protocol_options: { accept_http_10: true },
     use_remote_address: true,
     upgrade_configs: [{ upgrade_type: "websocket" }],
   };

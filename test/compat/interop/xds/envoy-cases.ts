@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { Agent, createServer, type RequestListener, type RequestOptions, request, type Server } from "node:http";
-import type { AddressInfo } from "node:net";
+import { type AddressInfo, connect } from "node:net";
 import { text } from "node:stream/consumers";
 import { sleep, waitFor } from "../../../support/wait.ts";
 import type { Case, Fixture } from "./fixture.ts";
@@ -94,6 +94,14 @@ const uploads: Case = async (fixture) => {
   const figure = assertAllSucceed(replies, "uploads");
   assert.deepEqual(new Set(replies.map(({ body }) => body)), new Set([String(body.length)]));
   return figure;
+};
+
+const http10: Case = async (fixture) => {
+  await addServer(fixture, "legacy", "a", measure);
+  await new Traffic(fixture.client, "legacy").reaches("a");
+  const socket = connect(fixture.client.port!, "127.0.0.1");
+  socket.write("POST /x HTTP/1.0\r\nHost: legacy\r\nConnection: close\r\nContent-Length: 3\r\n\r\nabc");
+  assert.match(await text(socket), /^HTTP\/1.0 200 .*\r\n\r\n3$/s);
 };
 
 const noRepetition: Case = async (fixture) => {
@@ -263,6 +271,7 @@ export const envoyCases = (require: NodeJS.Require): Readonly<Record<string, Cas
   "retries: 1 of 2 instances resets or responds with 502 to 504": oneFaultyInstance,
   "retries: a request that crashes its instance reaches only three": poisonedRequest,
   "retries: an overloaded service gets only 20": overloaded,
+  "HTTP/1.0, as nginx sends it": http10,
   "timeouts of a service": timeouts,
   "affinity by header, enabled under load": headerAffinity,
   "Socket.IO with affinity by cookie": socketIo(require, "cookie"),

@@ -16,6 +16,7 @@ export const recordedShapes = (): Shapes =>
 const paths = [
   ...["status/leader", "status/peers", "catalog/datacenters", "catalog/services", "catalog/service/web"],
   ...["catalog/nodes", "catalog/node/127.0.0.1", "health/node/127.0.0.1", "health/service/web", "health/checks/web"],
+  ...["catalog/node-services/127.0.0.1?filter=Service==web", "catalog/node-services/missing"],
   ...["health/state/any", "agent/self", "agent/services", "agent/checks", "agent/service/web"],
   ...["agent/health/service/id/web", "agent/health/service/name/web"],
   ...["kv/config/color", "kv/config/?recurse", "kv/config/?keys", "kv/config/color?raw", "kv/config/missing"],

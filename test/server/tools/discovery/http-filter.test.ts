@@ -48,6 +48,14 @@ test("filters match as in Consul", () => {
   }
 });
 
+test("a filter may have a term for each of hundreds of services, as Dapr's has", () => {
+  for (let others = 0; others <= 500; others++) {
+    const chain = 'Service.ID=="other" or '.repeat(others);
+    assert(parseFilter(`${chain}Service.ID=="web-1"`, sample)(record));
+    assert(!parseFilter(`${chain}Service.ID=="web-2"`, sample)(record));
+  }
+});
+
 test("rejects invalid filters with the cause", () => {
   for (const [expression, words] of [
     ["Service.Tag contains v1", /`Service.Tag`: valid fields are ID, Tags, Port, Meta/],
@@ -64,8 +72,8 @@ test("rejects invalid filters with the cause", () => {
     ['Service.ID == "a', /syntax error at "a/],
     ['Service.Meta["a" == b', /expected `\]`/],
     ["__proto__.x == b", /syntax error at __proto__/],
-    ["not ".repeat(2000), /more than 50 terms/],
-    ["(".repeat(5000), /more than 50 terms/],
+    ["not ".repeat(2000), /more than 500 operators/],
+    ["(".repeat(5000), /more than 500 operators/],
   ] as const) {
     assert.throws(() => parseFilter(expression, sample), { status: 400, message: words }, expression);
   }

@@ -89,6 +89,9 @@ export class ConsulApi {
       this.#reading("/v1/catalog/service/", (...args) => readings.serviceInstances(...args)),
       this.#reading("/v1/catalog/nodes", (...args) => readings.nodes(...args)),
       this.#reading("/v1/catalog/node/", async (name, query) => readings.node(name, query, await this.#nodeName())),
+      this.#reading("/v1/catalog/node-services/", async (name, query) =>
+        readings.nodeServices(name, query, await this.#nodeName()),
+      ),
       this.#reading("/v1/health/node/", (...args) => readings.nodeChecks(...args)),
       this.#reading("/v1/health/service/", (...args) => readings.health(...args)),
       this.#reading("/v1/health/checks/", (...args) => readings.checks(...args)),

@@ -6,7 +6,8 @@ import { HttpError } from "../response.ts";
 
 export type Filter = (record: object) => boolean;
 
-const maxNesting = 50;
+/** Bounds the recursion and the work per record. Dapr sends one `or` for each service that it calls. */
+const maxOperators = 500;
 const tokens = /\s*(?:([A-Za-z][\w/]*|-?\d+(?:\.\d+)?)|("(?:[^"\\]|\\.)*"|`[^`]*`)|(==|!=|[().[\]]))/y;
 
 type Token = { readonly kind: "word" | "text" | "sign"; readonly text: string };
@@ -28,7 +29,7 @@ class Parser {
   readonly #tokens: readonly Token[];
   readonly #sample: object;
   #at = 0;
-  #nesting = 0;
+  #operators = 0;
 
   constructor(expression: string, sample: object) {
     this.#tokens = tokensOf(expression);
@@ -157,7 +158,7 @@ class Parser {
   }
 
   #nested(parse: () => Filter): Filter {
-    if (++this.#nesting > maxNesting) throw rejection(`expression has more than ${maxNesting} terms`);
+    if (++this.#operators > maxOperators) throw rejection(`expression has more than ${maxOperators} operators`);
     return parse();
   }
 

@@ -9,11 +9,11 @@ import { type ConsulCatalog, nodeSubject, type Subject, serviceSubject } from ".
 import { type Filter, parseFilter } from "./filter.ts";
 import { catalogRecord, checkRecords, consulIdOf, healthRecord, nodeRecord, serviceRecord } from "./records.ts";
 
-export interface Reading {
+export interface Reading<Body = unknown> {
   /** The response changes only when this subject does. */
   readonly subject: Subject;
   /** Builds the response from the current state. */
-  readonly read: () => unknown;
+  readonly read: () => Body;
 }
 
 export interface ReadingsOptions {
@@ -134,9 +134,9 @@ export class Readings {
   }
 
   /** `self` is the name of this server's own node, which exists even without instances. */
-  node(name: string, query: URLSearchParams, self: string): Reading {
+  node(name: string, query: URLSearchParams, self: string): Reading<{ Node: object; Services: object } | null> {
     const passes = filterOf(query, serviceRecord(sampleInstance, this.#view));
-    const read = (): unknown => {
+    const read = () => {
       const empty = { name, zone: undefined, services: new Map<string, readonly Instance[]>() };
       const node = this.#catalog.node(name) ?? (name === self ? empty : undefined);
       if (node === undefined) return null;
@@ -154,6 +154,16 @@ export class Readings {
       };
     };
     return { subject: nodeSubject(name), read };
+  }
+
+  /** Like {@link node}, with the services as an array. */
+  nodeServices(name: string, query: URLSearchParams, self: string): Reading {
+    const node = this.node(name, query, self);
+    const read = (): object => {
+      const found = node.read();
+      return { Node: found?.Node ?? null, Services: found && Object.values(found.Services) };
+    };
+    return { subject: node.subject, read };
   }
 
   #ofService(name: string, query: URLSearchParams, toRecords: (listed: Listed) => readonly object[]): Reading {
