@@ -33,6 +33,7 @@ import { checkedService } from "../registry/records/endpoint-record.ts";
 import type { RegisterOptions, Registration } from "../registry/registration/registration.ts";
 import { Registry, type RegistryOptions } from "../registry/registry.ts";
 import { configuredAddress, detectAddress, isComplete, remoteHosts } from "./detect-address.ts";
+import { guardPort } from "./port-guard.ts";
 import { processGuard } from "./process-guard.ts";
 import { Shutdown, toDrainDelayMs } from "./shutdown.ts";
 import { SignalHandler, type StopApplication } from "./signal-handler.ts";
@@ -455,6 +456,8 @@ export class QuorateService<T = unknown>
   }
 
   async #store(service: string, bound: AddressInfo | string | undefined, signal: AbortSignal): Promise<void> {
+    const configured = configuredAddress(this.#options.address);
+    if (bound !== undefined) guardPort(this.client.clock, service, bound, configured);
     // The previous registration may have the same key.
     await this.#deregistering;
     this.#registration = undefined;
@@ -462,7 +465,6 @@ export class QuorateService<T = unknown>
     signal.throwIfAborted();
     const { metadata, zone, weight, id, check } = this.#options;
     const { logger } = this.client;
-    const configured = configuredAddress(this.#options.address);
     const clusterHosts = remoteHosts(this.client.inspect().endpoints.map(({ url }) => url));
     const registration = await this.registry.register({
       service,

@@ -159,7 +159,7 @@ eachTarget((world) => {
     await client.kv.put(`services/${service}/z`, "no endpoint");
     const [ours, others, ...more] = await inspectLeasedInstances(client, service);
     assert(ours !== undefined && others !== undefined && more.length === 0);
-    const { registeredAt, remainingMs, revision, incarnation: _, ...rest } = ours;
+    const { registeredAt, remainingMs, revision, incarnation: _, registrant: __, ...rest } = ours;
     assert.deepEqual(rest, {
       ...{
         service,

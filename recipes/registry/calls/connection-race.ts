@@ -11,7 +11,7 @@ import type { Pushback } from "../resolver/pushback.ts";
 /**
  * How an attempt ended.
  * - `success`, `error`, `unavailable`: the instance responded normally, with an internal error, or as unavailable.
- * - `unreachable`, `connectTimeout`: there was no connection, so the request was **certainly not sent**.
+ * - `unreachable`, `connectTimeout`: there was no connection to the instance, so the request was **certainly not sent**.
  * - `reset`, `timeout`: the connection broke or `attemptTimeout` elapsed after the request may have been sent.
  * - `canceled`, `deadline`: the caller gave up, or the caller's own timeout elapsed.
  */

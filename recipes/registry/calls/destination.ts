@@ -1,7 +1,8 @@
 // Where a client connects to reach an endpoint with a given protocol.
 
 import type { ServiceEndpoint } from "../catalog/endpoint.ts";
-import type { Destination } from "./transport.ts";
+
+export type Destination = { readonly host: string; readonly port: number | undefined } | { readonly path: string };
 
 /** Uses the port named `portName` if the endpoint has one, and otherwise its registered port. */
 export function destinationOf({ address, host, port, ports }: ServiceEndpoint, portName: string): Destination {

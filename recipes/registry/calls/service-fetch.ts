@@ -15,6 +15,7 @@ import { httpPushback, type Pushback } from "../resolver/pushback.ts";
 import type { Attempt, AttemptEnd } from "./connection-race.ts";
 import { destinationOf, formatDestination } from "./destination.ts";
 import { FetchError } from "./fetch-error.ts";
+import { intentOf } from "./intended-instance.ts";
 import { readAhead, StreamedBody } from "./request-body.ts";
 import { discard, isRedirect, located, redirected, toResponse } from "./response.ts";
 import {
@@ -245,7 +246,8 @@ class FetchClient {
         attempt: async (endpoint, gate) => {
           const destination = destinationOf(endpoint, options.portName ?? url.protocol.slice(0, -1));
           const number = ++attempts;
-          const exchange = await this.#transport.send(outgoing, destination, { timeoutMs, connectTimeoutMs, gate });
+          const sendOptions = { timeoutMs, connectTimeoutMs, gate, intent: intentOf(endpoint, destination) };
+          const exchange = await this.#transport.send(outgoing, destination, sendOptions);
           isSent ||= exchange.failure === undefined || exchange.isSent;
           return {
             exchange,
@@ -302,6 +304,7 @@ function endOf(exchange: Exchange): AttemptEnd {
     const { name, code } = (exchange.error ?? {}) as { readonly name?: unknown; readonly code?: unknown };
     return name === "TimeoutError" || code === "ETIMEDOUT" ? "deadline" : "canceled";
   }
+  if (exchange.isBodyConsumed) return "reset";
   if (!exchange.isSent) return exchange.failure === "timeout" ? "connectTimeout" : "unreachable";
   return exchange.failure === "timeout" ? "timeout" : "reset";
 }

@@ -6,6 +6,8 @@ import { pipeline } from "node:stream/promises";
 import type { ConnectionOptions } from "node:tls";
 import { onAbort } from "../../../sdk/internal/abort.ts";
 import { systemClock, type Timer } from "../../../sdk/internal/clock.ts";
+import type { Destination } from "./destination.ts";
+import { intentHeader, isMisdirected } from "./intended-instance.ts";
 import { type RequestBody, StreamedBody } from "./request-body.ts";
 
 /** Shorter than the 5 s after which Node.js servers close an idle connection, so that no request races with that. */
@@ -26,14 +28,14 @@ export interface OutgoingRequest {
   readonly signalOwner: unknown;
 }
 
-export type Destination = { readonly host: string; readonly port: number | undefined } | { readonly path: string };
-
 export interface FailedExchange {
   /** `caller`: the signal aborted or the request body failed. */
   readonly failure: "connection" | "timeout" | "caller";
   readonly error: unknown;
-  /** `false` only if no byte of the request can have left this process. */
+  /** `false` only if no byte of the request can have reached an application. */
   readonly isSent: boolean;
+  /** Set if an unsent request has used up its streamed body. */
+  readonly isBodyConsumed?: boolean;
 }
 
 export interface AnsweredExchange {
@@ -49,6 +51,8 @@ export interface SendOptions {
   /** Limits the time until the response headers arrive. */
   readonly timeoutMs: number;
   readonly connectTimeoutMs: number;
+  /** See `intentOf`. */
+  readonly intent: string | undefined;
   /** See `ConnectionGate`. */
   readonly gate: { connecting(cancel: () => void): void; connected(abandon: () => void): boolean };
 }
@@ -69,7 +73,7 @@ export class Transport {
     if (signal?.aborted) return Promise.resolve({ failure: "caller", error: signal.reason, isSent: false });
     return new Promise((resolve) => {
       const isSecure = url.protocol === "https:";
-      const request = this.#open(outgoing, destination, isSecure);
+      const request = this.#open(outgoing, destination, isSecure, options.intent);
       let response: IncomingMessage | undefined;
       // Fails closed: a request counts as sent unless its socket is known to be still connecting.
       let isConnecting = false;
@@ -95,6 +99,11 @@ export class Transport {
       restartTimer();
       request.on("error", (error) => fail("connection", error));
       request.once("response", (message) => {
+        if (isMisdirected(message, options.intent)) {
+          const error = new Error("another service now listens at this address");
+          resolve({ failure: "connection", error, isSent: false, isBodyConsumed: body instanceof StreamedBody });
+          return fail("connection", error);
+        }
         response = message;
         timer?.cancel();
         const bodyFailure = new Promise<FailedExchange | undefined>((resolveBody) => {
@@ -150,7 +159,8 @@ export class Transport {
     }
   }
 
-  #open({ url, method, headers: given, body }: OutgoingRequest, destination: Destination, isSecure: boolean) {
+  #open(outgoing: OutgoingRequest, destination: Destination, isSecure: boolean, intent: string | undefined) {
+    const { url, method, headers: given, body } = outgoing;
     const headers: { [name: string]: string } = {
       accept: "*/*",
       // A range refers to the encoded bytes, which cannot be decoded separately.
@@ -158,6 +168,7 @@ export class Transport {
       "user-agent": "node",
       ...given,
       host: url.host,
+      ...(intent !== undefined && { [intentHeader]: intent }),
     };
     delete headers["transfer-encoding"];
     if (body === undefined) delete headers["content-length"];

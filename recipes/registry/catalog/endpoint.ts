@@ -1,6 +1,6 @@
 // The client's view of a service's instances. Processes that share an address are merged into one endpoint.
 import { splitAddress } from "../records/address.ts";
-import { instancePrefix, placeKeyOf, type RegistryScope } from "../records/endpoint-record.ts";
+import { instancePrefix, placeKeyOf, type RegistryScope, serviceOf } from "../records/endpoint-record.ts";
 import type { StoredInstance } from "./instance-list.ts";
 
 /** A destination of calls: one instance of a service, or several processes that share an address. */
@@ -25,6 +25,8 @@ export interface ServiceEndpoint<M = unknown> {
   readonly weight: number;
   /** @internal An opaque string that changes whenever the instance registers again. */
   readonly incarnation: string;
+  /** @internal The newest process's service, which may be nested, and registration time. Unset for a permanent entry. */
+  readonly registrant?: { readonly service: string; readonly sinceMs: number } | undefined;
   /** Registration time according to the instance's clock; `undefined` if another client library registered it. */
   readonly registeredAt: Date | undefined;
   /** Revision of the last change. */
@@ -71,6 +73,10 @@ function toEndpoint<M>(
   // Use the oldest process, so that starting another one does not change the endpoint's identity or metadata.
   const oldest = members.reduce((a, b) => (a.createRevision <= b.createRevision ? a : b));
   const { address, metadata, zone, ports, instance } = oldest.value;
+  const isPermanent = members.some(({ leaseId, value }) =>
+    value.instance ? value.instance.isPersistent : leaseId === 0n,
+  );
+  const sinceMs = Math.max(...members.map(({ value }) => value.instance?.since?.getTime() ?? 0));
   const endpoint = {
     key,
     id: key.slice(instancePrefix(scope, service).length),
@@ -81,6 +87,7 @@ function toEndpoint<M>(
     zone,
     weight: members.reduce((sum, { value }) => sum + (value.instance?.weight ?? 1), 0),
     incarnation: instance === undefined ? `${key}@${oldest.createRevision}` : `${instance.id}/${instance.epoch}`,
+    registrant: isPermanent ? undefined : { service: serviceOf(scope, key) ?? service, sinceMs },
     registeredAt: instance?.since,
     revision: members.reduce((newest, { modRevision }) => (modRevision > newest ? modRevision : newest), 0n),
   };

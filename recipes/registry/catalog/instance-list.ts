@@ -16,6 +16,7 @@ import {
   stateSegment,
 } from "../records/endpoint-record.ts";
 import { readGoZero } from "../records/go-zero.ts";
+import { toEntry } from "../records/registry-entry.ts";
 
 export type StoredInstance<M> = Pick<
   KeyValue<EndpointRecord<M>>,
@@ -63,6 +64,8 @@ export class InstanceList<M> {
     this.#isOurs(kv.key, kv.value) && kv.value.instance?.state !== "leaving" ? kv : undefined,
   );
   readonly #instances = this.#mirror.entries;
+  /** Why each instance with a state record is not listed, if it is not. By the key of that record. */
+  readonly unlisted = new Map<string, "unhealthy" | "drained">();
   #hasAnswer = false;
   readonly range: ListWatch<EndpointRecord<M>>;
 
@@ -119,6 +122,7 @@ export class InstanceList<M> {
 
   #apply(batch: WatchBatch<EndpointRecord<M>>): void {
     this.#hasAnswer = true;
+    this.#applyStates(batch);
     const vanished = new Set<string>();
     const rejected: InvalidEvent[] = [];
     for (const { key, before, after, event } of this.#mirror.apply(batch)) {
@@ -131,6 +135,19 @@ export class InstanceList<M> {
     const instances = [...this.#instances.values()];
     this.#options.onChange({ instances, revision: batch.revision, vanished, savedAt: undefined });
     for (const { key, error } of rejected) this.#options.onInvalid(key, error);
+  }
+
+  /** State records arrive as `invalid` events, because they are not endpoints. */
+  #applyStates({ isFullState, events }: WatchBatch<EndpointRecord<M>>): void {
+    if (isFullState) this.unlisted.clear();
+    for (const event of events) {
+      this.unlisted.delete(event.key);
+      const entry = event.type === "invalid" ? toEntry(this.#scope, event.kv) : undefined;
+      if (!this.#options.nested && entry?.service !== this.#options.service) continue;
+      if (entry?.type !== "status" && entry?.type !== "instances") continue;
+      if (entry.value.isDrained) this.unlisted.set(event.key, "drained");
+      else if (entry.type === "status" || entry.value.checks.length > 0) this.unlisted.set(event.key, "unhealthy");
+    }
   }
 
   #isOurs(key: string, record: EndpointRecord): boolean {

@@ -12,7 +12,6 @@ import { connectionError } from "../../internal/waiting.ts";
 import { destinationOf } from "../calls/destination.ts";
 import { authorityOf } from "../calls/grpc-channel.ts";
 import type { GrpcMetadata, GrpcStatus } from "../calls/grpc-pool.ts";
-import { describeAbsence } from "../records/endpoint-record.ts";
 import type { Registry } from "../registry.ts";
 import { groupByZone, weighByShare, type ZoneGroup } from "../resolver/locality.ts";
 import { grpcStatus } from "../resolver/outlier-detection.ts";
@@ -290,7 +289,7 @@ class ChannelResolver {
     this.#lastSent = text;
     if (isChanged && (text !== emptyList || hadSome)) this.#send(endpoints, serviceConfig);
     // With only an empty list, the round_robin policy of grpc-js queues calls forever. An error makes it fail them.
-    if (text === emptyList) this.#fail(describeAbsence(resolver.client, this.#service), serviceConfig);
+    if (text === emptyList) this.#fail(resolver.describeEmptyList(), serviceConfig);
   }
 
   #send(endpoints: GrpcEndpoint[], serviceConfig: object): void {

@@ -3,7 +3,7 @@
 import { type CallOptions, type Client, QuorateError, TimeoutError } from "../../../sdk/index.ts";
 import { raceAbort } from "../../../sdk/internal/abort.ts";
 import { ContextEmitter } from "../../../sdk/internal/async-context.ts";
-import { timeoutSignal } from "../../../sdk/internal/clock.ts";
+import { type Timer, timeoutSignal } from "../../../sdk/internal/clock.ts";
 import { checkOptions } from "../../../sdk/internal/options.ts";
 import { randomUuid } from "../../../sdk/internal/random.ts";
 import { safeEmit } from "../../../sdk/internal/safe-emit.ts";
@@ -30,6 +30,8 @@ import {
 } from "../records/endpoint-record.ts";
 import { failureOutput, outputIntervalMs, statusKey } from "../records/state-record.ts";
 import { type HealthCheck, HealthProbe } from "./health-probe.ts";
+import { addOwnService } from "./own-services.ts";
+import { monitorAddress, warnOfName } from "./reachability-warnings.ts";
 import { type Status, StatusKey } from "./status-key.ts";
 
 /** Options of {@link Registry.register}. `timeout` and `signal` apply to the wait for the first registration. */
@@ -140,6 +142,7 @@ export class Registration
   readonly #place: string;
   readonly #presence: Presence<Content>;
   readonly #probe: HealthProbe | undefined;
+  #addressMonitor: Timer | undefined;
   /** Time of the first write. */
   #since: Date | undefined;
   readonly #zone: string | undefined;
@@ -326,6 +329,9 @@ export class Registration
 
   /** @internal Resolves once the instance is registered for the first time. */
   async start(options: CallOptions): Promise<void> {
+    addOwnService(this.service, this.address);
+    warnOfName(this.service, this.#warn);
+    this.#addressMonitor = monitorAddress(this.#client.clock, this.service, this.address, this.#warn);
     this.#probe?.start();
     try {
       // With a health check, `#onHealth` publishes the key after the first success.
@@ -463,6 +469,7 @@ export class Registration
     const isObserved = this.listenerCount("state") + this.listenerCount("close") > 0;
     safeEmit(() => this.emit("state", state, previous));
     if (!isFinal(state) || isFinal(previous)) return;
+    this.#addressMonitor?.cancel();
     const failure = error === undefined ? undefined : toQuorateError(error);
     const cause =
       state === "replaced" ? new QuorateError("REPLACED", `${this.key} was replaced by another process`) : failure;

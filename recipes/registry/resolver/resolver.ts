@@ -329,8 +329,17 @@ export class Resolver<M = unknown>
       const cause = `every instance has asked for a pause; retry in ${seconds} s`;
       return new QuorateError("NO_INSTANCES", `failed to pick an endpoint of ${this.service}: ${cause}`);
     }
-    const others = this.#excluded === 0 ? "" : ` that match \`filter\` (${this.#excluded} excluded)`;
-    return new QuorateError("NO_INSTANCES", `${describeAbsence(this.client, this.service)}${others}`);
+    return new QuorateError("NO_INSTANCES", this.describeEmptyList());
+  }
+
+  /** @internal Returns why there is no endpoint. It omits the output of checks, since errors often reach end users. */
+  describeEmptyList(): string {
+    const absence = describeAbsence(this.client, this.service);
+    if (this.#excluded > 0) return `${absence} that match \`filter\` (${this.#excluded} excluded)`;
+    const states = [...this.#instances.unlisted.values()];
+    if (states.length === 0 || this.#endpoints.length > 0) return absence;
+    const counts = [...new Set(states)].sort().map((state) => `${states.filter((s) => s === state).length} ${state}`);
+    return `${this.service} has only unavailable instances: ${counts.join(", ")}; run quorate service show ${this.service}`;
   }
 
   // --- list updates ---

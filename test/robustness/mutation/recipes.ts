@@ -716,6 +716,22 @@ export const recipeMutants: readonly RecipeMutant[] = [
     killedBy: ["fetch", "a POST that may have been sent is never retried"],
   },
   {
+    name: "recipes/every-misdirected-status-counts-as-unsent",
+    description: "An application's own 421 is taken for a rejection, so a POST runs twice.",
+    file: "recipes/registry/calls/intended-instance.ts",
+    line: " && headers[rejectionHeader] === intent",
+    broken: "",
+    killedBy: ["reused-address", "an application's own 421 is returned"],
+  },
+  {
+    name: "recipes/consumed-stream-is-resent",
+    description: "After a rejection, the rest of a streamed body goes to another instance.",
+    file: "recipes/registry/calls/transport.ts",
+    line: "isBodyConsumed: body instanceof StreamedBody",
+    broken: "isBodyConsumed: false",
+    killedBy: ["reused-address", "a rejected call fails as not applied"],
+  },
+  {
     name: "recipes/every-grpc-method-is-idempotent",
     description: "A gRPC call is retried after it may have been executed, although its method is not idempotent.",
     file: "recipes/registry/calls/grpc-call.ts",
