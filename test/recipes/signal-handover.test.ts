@@ -81,8 +81,8 @@ const cases: Record<string, [body: string, exit: number | string, stdout: string
     /exits during the shutdown/,
   ],
   "a signal that npm repeats reaches the handler once": [
-    `await connect();
-    process.on("SIGINT", () => (console.log("handler"), clearInterval(busy)));
+    `process.on("SIGINT", () => (console.log("handler"), clearInterval(busy)));
+    await connect();
     process.emit("SIGINT");
     process.emit("SIGINT");`,
     0,
