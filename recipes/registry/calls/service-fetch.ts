@@ -3,13 +3,12 @@
 import type { IncomingMessage } from "node:http";
 import { isIP } from "node:net";
 import type { ConnectionOptions } from "node:tls";
-import { ClosedError, type Duration, InvalidArgumentError, QuorateError } from "../../../sdk/index.ts";
+import { ClosedError, type Duration, QuorateError } from "../../../sdk/index.ts";
 import { systemClock } from "../../../sdk/internal/clock.ts";
-import { checkOptions, checkPositiveInteger } from "../../../sdk/internal/options.ts";
+import { checkOptions } from "../../../sdk/internal/options.ts";
 import { redactUrl } from "../../../sdk/internal/redact-url.ts";
 import { type RequestDiagnostics, requestChannel } from "../../diagnostics.ts";
 import { reasonOf } from "../../errors.ts";
-import { checkedService } from "../records/endpoint-record.ts";
 import { httpVerdict } from "../resolver/outlier-detection.ts";
 import { httpPushback, type Pushback } from "../resolver/pushback.ts";
 import type { Attempt, AttemptEnd } from "./connection-race.ts";
@@ -21,12 +20,12 @@ import {
   type CallPolicy,
   callerLimitedTimeoutMs,
   type ResolverFactory,
-  ServiceCaller,
   type ServiceCallOptions,
   serviceCallOptionNames,
   toCallPolicy,
   toTimeoutMs,
 } from "./service-caller.ts";
+import { checkedHost, ServiceCallers } from "./service-callers.ts";
 import { type AnsweredExchange, type Exchange, type OutgoingRequest, Transport } from "./transport.ts";
 
 /** Options of {@link Registry.createFetch}. */
@@ -97,33 +96,21 @@ interface HttpAttempt extends Attempt {
 }
 
 class FetchClient {
-  readonly #createResolver: ResolverFactory;
   readonly #policy: CallPolicy;
-  readonly #namePrefix: string;
-  readonly #services: ReadonlyMap<string, string>;
   readonly #isExternal: (url: URL) => boolean;
-  readonly #maxServices: number;
   readonly #transport: Transport;
   /** Captured, so that the program can replace the global function with this one. */
   readonly #globalFetch = globalThis.fetch;
-  /** By service name, least recently used first. */
-  readonly #callers = new Map<string, ServiceCaller>();
-  #isClosed = false;
+  readonly #callers: ServiceCallers;
 
   constructor(createResolver: ResolverFactory, options: FetchOptions) {
     const names = ["namePrefix", "serviceHosts", "externalHosts", "tls", "maxServices", ...serviceCallOptionNames];
     checkOptions(options, names, "createFetch");
-    const { namePrefix = "", serviceHosts = {}, externalHosts = [], maxServices = 256 } = options;
-    checkPositiveInteger(maxServices, "maxServices");
-    this.#createResolver = createResolver;
+    const { externalHosts = [] } = options;
     this.#policy = toCallPolicy(options);
-    this.#namePrefix = namePrefix;
-    this.#services = new Map(
-      Object.entries(serviceHosts).map(([host, name]) => [checkedHost(host), checkedService(name)]),
-    );
+    this.#callers = new ServiceCallers(createResolver, this.#policy, options);
     const hosts = typeof externalHosts === "function" ? [] : externalHosts.map(checkedHost);
     this.#isExternal = typeof externalHosts === "function" ? externalHosts : (url) => hosts.includes(url.hostname);
-    this.#maxServices = maxServices;
     this.#transport = new Transport(options.tls);
   }
 
@@ -168,9 +155,8 @@ class FetchClient {
   }
 
   async close(): Promise<void> {
-    this.#isClosed = true;
     this.#transport.close();
-    await Promise.all([...this.#callers.values()].map((caller) => caller.close()));
+    await this.#callers.close();
   }
 
   /**
@@ -178,37 +164,20 @@ class FetchClient {
    * contents of the registry, so a service without instances is not looked up in DNS.
    */
   #route(url: URL, isSent: boolean): string | undefined {
-    if (this.#isClosed && !isSent) throw new ClosedError("failed to fetch: this fetch function is closed");
+    if (this.#callers.isClosed && !isSent) throw new ClosedError("failed to fetch: this fetch function is closed");
     const { protocol, hostname, port } = url;
     if (protocol === "data:" || protocol === "blob:") return undefined;
     // The global fetch of Bun and Deno also reads `file:` URLs.
     if (protocol !== "http:" && protocol !== "https:") {
       throw new FetchError("HOST_NOT_ALLOWED", url, `the scheme ${protocol} is not supported`, isSent);
     }
-    const mapped = this.#services.get(hostname);
-    if (mapped === undefined && this.#isExternal(url)) return undefined;
-    const isService = mapped !== undefined || (!/[.:]/.test(hostname) && hostname !== "localhost");
-    if (isService && port === "") return mapped ?? this.#namePrefix + hostname;
-    const reason = isService
+    if (!this.#callers.serviceHosts.has(hostname) && this.#isExternal(url)) return undefined;
+    const service = this.#callers.serviceOf(hostname);
+    if (service !== undefined && port === "") return service;
+    const reason = service
       ? "the URL of a service has no port; remove it, or add the host to `externalHosts`"
       : `${hostname} is not a service name; add it to \`externalHosts\`${isIP(hostname) ? "" : " or `serviceHosts`"}`;
     throw new FetchError("HOST_NOT_ALLOWED", url, reason, isSent);
-  }
-
-  #callerOf(service: string): ServiceCaller {
-    const caller = this.#callers.get(service) ?? new ServiceCaller(service, this.#policy, this.#createResolver);
-    // A redirect that is followed after `close` must not start a watch.
-    if (this.#isClosed) void caller.close();
-    this.#callers.delete(service);
-    this.#callers.set(service, caller);
-    if (this.#callers.size > this.#maxServices) {
-      const oldest = this.#callers.values().next().value!;
-      this.#callers.delete(oldest.service);
-      // Close the evicted caller only after its endpoints have loaded, because requests may be waiting for them.
-      const close = (): Promise<void> => oldest.close();
-      void (oldest.loading ?? Promise.resolve()).then(close, close);
-    }
-    return caller;
   }
 
   /** Sends one request to a service, with retries. */
@@ -236,7 +205,7 @@ class FetchClient {
       requestChannel.publish({ protocol: "http", service, method, address, attempts, durationMs, ...result });
     };
     try {
-      const last = await this.#callerOf(service).run<HttpAttempt>({
+      const last = await this.#callers.get(service).run<HttpAttempt>({
         isRepeatable: (init?.idempotent ?? idempotentMethods.includes(method)) && !(body instanceof StreamedBody),
         affinity: init?.affinity,
         route: url.pathname,
@@ -313,13 +282,4 @@ function checkUrl(input: string | URL | Request): void {
   const url = URL.canParse(text) ? new URL(text) : undefined;
   if (url?.host && url.username === "" && url.password === "") return;
   throw new TypeError(`invalid URL ${redactUrl(text)}: expected no user or password; use the Authorization header`);
-}
-
-/** Returns a host name as `URL` normalizes it. */
-function checkedHost(host: string): string {
-  const url = URL.canParse(`http://${host}`) ? new URL(`http://${host}`) : undefined;
-  if (url !== undefined && url.href === `http://${url.hostname}/`) return url.hostname;
-  throw new InvalidArgumentError(
-    `invalid host ${JSON.stringify(redactUrl(String(host)))}: expected no scheme, port or path`,
-  );
 }
