@@ -77,6 +77,7 @@ export type { LockContender } from "./ownership/contenders.ts";
 export type { Ownership } from "./ownership/ownership.ts";
 export type { GrpcChannelOptions, GrpcModule } from "./registry/calls/grpc-channel.ts";
 export type { ServiceCallOptions } from "./registry/calls/service-caller.ts";
+export type { ConnectorOptions, ServiceConnector } from "./registry/calls/service-connector.ts";
 export type { FetchOptions, ServiceFetch, ServiceRequestInit } from "./registry/calls/service-fetch.ts";
 export type { Catalog, CatalogChange, CatalogOptions } from "./registry/catalog/catalog.ts";
 export type { InstanceRef, InstanceRequestResult } from "./registry/catalog/drain.ts";

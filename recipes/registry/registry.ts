@@ -7,6 +7,7 @@ import { HealthChecker, type HealthCheckerOptions } from "../experimental/persis
 import { PersistentInstances } from "../experimental/persistent/persistent-instances.ts";
 import { type SessionInit, type Sessions, sessionsOf } from "../session/session-source.ts";
 import { createBalancedChannel, type GrpcChannelOptions, type GrpcModule } from "./calls/grpc-channel.ts";
+import { type ConnectorOptions, ServiceConnector } from "./calls/service-connector.ts";
 import { createServiceFetch, type FetchOptions, type ServiceFetch } from "./calls/service-fetch.ts";
 import { Catalog, type CatalogOptions } from "./catalog/catalog.ts";
 import { type InstanceRef, type InstanceRequestResult, sendRequest } from "./catalog/drain.ts";
@@ -131,6 +132,15 @@ export class Registry {
    */
   createFetch(options: FetchOptions = {}): ServiceFetch {
     return createServiceFetch(this.createResolver.bind(this), options);
+  }
+
+  /**
+   * Returns sockets and HTTP agents that connect by name, for clients that accept no `fetch` function.
+   *
+   * @throws {InvalidArgumentError} An option is invalid.
+   */
+  createConnector(options: ConnectorOptions = {}): ServiceConnector {
+    return new ServiceConnector(this.createResolver.bind(this), options);
   }
 
   /**

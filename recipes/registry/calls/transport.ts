@@ -11,7 +11,7 @@ import { type RequestBody, StreamedBody } from "./request-body.ts";
 /** Shorter than the 5 s after which Node.js servers close an idle connection, so that no request races with that. */
 const keepAliveMs = 4000;
 /** Deno's node:http silently resends even a POST when a reused connection breaks: findings/deno-http-resends-post.sh. */
-const keepAlive = !("Deno" in globalThis);
+export const keepAlive = !("Deno" in globalThis);
 /** How long a response body may make no progress, as in the global fetch. It also frees bodies that are never read. */
 const bodyTimeoutMs = 300_000;
 
@@ -172,7 +172,7 @@ export class Transport {
 }
 
 /** After an event loop stall, a response that has already arrived is read before `callback` runs. */
-const setIoTimer = (delayMs: number, callback: () => void): Timer =>
+export const setIoTimer = (delayMs: number, callback: () => void): Timer =>
   systemClock.setTimer(delayMs, () => systemClock.nextTurn(callback), { ref: true });
 
 /** Sends a stream. Each chunk restarts the attempt timeout, so that it limits stalls and not the size of an upload. */

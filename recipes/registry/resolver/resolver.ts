@@ -186,6 +186,11 @@ export class Resolver<M = unknown>
     return this.#endpoints;
   }
 
+  /** @internal Whether `endpoint` is still watched, listed and unchanged. */
+  isCurrent(endpoint: ServiceEndpoint): boolean {
+    return !this.#isClosed && this.#endpoints.some((listed) => isSame(listed, endpoint));
+  }
+
   /** @internal Calls `onReady` once the initial list has loaded, or `onNever` if the resolver is closed first. */
   whenReady(onReady: () => void, onNever: (error: Error) => void): void {
     this.#loaded.promise.then(onReady, onNever);

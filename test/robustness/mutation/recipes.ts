@@ -716,6 +716,22 @@ export const recipeMutants: readonly RecipeMutant[] = [
     killedBy: ["fetch", "a POST that may have been sent is never retried"],
   },
   {
+    name: "recipes/connector-https-in-plain-text",
+    description: "An HTTPS request is sent without TLS.",
+    file: "recipes/registry/calls/service-connector.ts",
+    line: 'scheme === "https" || scheme === "tls"',
+    broken: 'scheme === "tls"',
+    killedBy: ["connector", "a secure connection never"],
+  },
+  {
+    name: "recipes/connector-reuses-busy-socket",
+    description: "A socket that was busy when its instance left is reused.",
+    file: "recipes/registry/calls/service-connector.ts",
+    line: 'socket.prependListener("free", () => socket.destroy());',
+    broken: "",
+    killedBy: ["connector", "no request starts"],
+  },
+  {
     name: "recipes/every-grpc-method-is-idempotent",
     description: "A gRPC call is retried after it may have been executed, although its method is not idempotent.",
     file: "recipes/registry/calls/grpc-call.ts",

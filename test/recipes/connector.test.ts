@@ -1,0 +1,173 @@
+// Tests of `createConnector`: failover, ejection, TLS, and when pooled connections close.
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import http from "node:http";
+import https from "node:https";
+import net, { type AddressInfo, type Socket } from "node:net";
+import { text } from "node:stream/consumers";
+import { type TestContext, test } from "node:test";
+import { type ConnectorOptions, Registry, type Resolver } from "../../recipes/index.ts";
+import { InvalidArgumentError } from "../../sdk/index.ts";
+import { TestPki } from "../server/transport/support/certificates.ts";
+import { VirtualClock } from "../support/virtual-clock.ts";
+import { waitFor } from "../support/wait.ts";
+import { deadAddress, inOrder, listen, registerAll, startHttp } from "./backends.ts";
+import { eachTarget } from "./support.ts";
+
+async function call(agent: http.Agent, url = "http://billing/"): Promise<string> {
+  const request = (url.startsWith("https:") ? https : http).request(url, { agent, method: "POST" });
+  return text((await once(request.end("secret"), "response"))[0]);
+}
+
+const respondWith = (body: string) => startHttp((_, response) => response.end(body));
+const idleOf = (agent: http.Agent) => Object.values(agent.freeSockets).flat();
+
+async function startTcp(t: TestContext, onSocket: (socket: Socket) => unknown): Promise<string> {
+  const server = net.createServer((socket) => onSocket(socket.resume().on("error", () => undefined)));
+  await once(server.listen(0, "127.0.0.1"), "listening");
+  t.after(() => server.close());
+  return `127.0.0.1:${(server.address() as AddressInfo).port}`;
+}
+
+eachTarget((world) => {
+  async function setUp(t: TestContext, addresses: readonly string[], options: ConnectorOptions = {}) {
+    const [registry, namePrefix] = [new Registry(await world.connect()), world.prefix()];
+    const registrations = await registerAll(registry, `${namePrefix}billing`, ...addresses);
+    // The clock stands still, so that no ejection ends and no connection ages.
+    const clock = new VirtualClock();
+    const client = await world.connect({ clock });
+    const caller = new Registry(client);
+    const { mock } = t.mock.method(caller, "createResolver");
+    const defaults = { namePrefix, strategy: inOrder, retry: { maxAttempts: 1 }, connectionAttemptDelay: Infinity };
+    const connector = caller.createConnector({ ...defaults, agent: { timeout: 0 }, ...options });
+    const resolver = () => mock.calls[0]!.result as Resolver;
+    return { connector, agent: connector.httpAgent, registrations, resolver, client, clock };
+  }
+
+  test("no request starts on an instance that has left, whether its sockets were idle, busy or awaited", async (t) => {
+    for (const busy of [0, 1, 2]) {
+      for (const maxSockets of [2, 4]) {
+        const held: http.ServerResponse[] = [];
+        using old = await startHttp(({ url }, response) =>
+          url === "/hold" ? held.push(response) : response.end("old"),
+        );
+        using next = await respondWith("new");
+        const { agent, registrations, resolver } = await setUp(t, [old.address, next.address], {
+          agent: { maxSockets },
+        });
+        await Promise.all([call(agent), call(agent)]);
+        const inFlight = Array.from({ length: busy }, () => call(agent, "http://billing/hold"));
+        await waitFor("the requests arrive", () => held.length === busy);
+        const later: Promise<string>[] = [];
+        resolver().once("change", () => later.push(call(agent), call(agent)));
+        await Promise.all([once(resolver(), "change"), registrations[0]!.close()]);
+        for (const response of held) response.end("finished");
+        assert.deepEqual(await Promise.all(inFlight), Array(busy).fill("finished"));
+        assert.deepEqual(await Promise.all([...later, call(agent), call(agent)]), Array(4).fill("new"));
+      }
+    }
+  });
+
+  test("a request that starts as an idle socket is closed gets the other idle socket", async (t) => {
+    const held: http.ServerResponse[] = [];
+    using staying = await respondWith("staying");
+    using leaving = await startHttp((_, response) => held.push(response));
+    let picks = 0;
+    const { agent, registrations, resolver } = await setUp(t, [staying.address, leaving.address], {
+      strategy: (candidates) => candidates[picks++ % candidates.length]!,
+    });
+    const calls = [call(agent), call(agent)];
+    await waitFor("one socket is idle", () => idleOf(agent).length === 1 && held.length === 1);
+    held[0]!.end();
+    await Promise.all(calls);
+    const body = new Promise((resolve) => resolver().once("change", () => resolve(call(agent))));
+    assert.equal((await Promise.all([body, registrations[1]!.close()]))[0], "staying");
+  });
+
+  for (const cause of ["connector", "client", "maxServices", "age"] as const) {
+    test(`idle connections close, and a stream stays open: ${cause}`, async (t) => {
+      using server = await listen(http.createServer({ keepAliveTimeout: 0 }, (_, response) => response.end("done")));
+      const { connector, agent, client, clock, resolver } = await setUp(t, [server.address], { maxServices: 1 });
+      const stream = connector.connect("billing");
+      await Promise.all([once(stream, "connect"), call(agent)]);
+      await waitFor("the socket is idle", () => idleOf(agent).length === 1);
+      if (cause === "age") await clock.advance(30_000);
+      else if (cause === "maxServices") await assert.rejects(call(agent, "http://other/"), { code: "NO_INSTANCES" });
+      else await { connector, client }[cause].close();
+      await waitFor("the socket is closed", () => idleOf(agent).length === 0);
+      assert.match(await text(stream.end("GET / HTTP/1.0\r\n\r\n")), /done$/);
+      await waitFor("no listener is left", () => resolver().listenerCount("change") === 0);
+    });
+  }
+
+  test("a secure connection never sends plain text", async (t) => {
+    const firstBytes: unknown[] = [];
+    const plain = await startTcp(t, (socket) => socket.end().once("data", (data) => firstBytes.push(data[0])));
+    const { connector, agent } = await setUp(t, [plain], { tls: {}, connectTimeout: Infinity });
+    await assert.rejects(call(agent, "https://billing/"), { code: "ERR_INVALID_PROTOCOL" });
+    await assert.rejects(call(connector.httpsAgent, "https://billing/"));
+    await assert.rejects(text(connector.connect("billing").end("secret")));
+    const origin = { protocol: "https:", hostname: "billing", port: "" };
+    assert((await new Promise((resolve) => connector.undiciConnect(origin, (...[error]) => resolve(error)))) !== null);
+    await waitFor("all have sent data", () => firstBytes.length === 3);
+    const handshakeRecord = 22;
+    assert.deepEqual(firstBytes, Array(3).fill(handshakeRecord));
+  });
+
+  test("a connection passes instances that refuse, stall or have another name's certificate", async (t) => {
+    using pki = new TestPki();
+    const authority = pki.authority("test");
+    const start = (name: string) => {
+      const { certPem: cert, keyPem: key } = authority.issue({ hosts: [name] });
+      return listen(https.createServer({ cert, key }, (_, response) => response.end(name)));
+    };
+    using mailer = await start("mailer");
+    using billing = await start("billing");
+    const stalled: Socket[] = [];
+    const addresses = [
+      deadAddress(),
+      await startTcp(t, (socket) => stalled.push(socket)),
+      mailer.address,
+      billing.address,
+    ];
+    const options = { tls: { ca: authority.certPem }, connectionAttemptDelay: 20, connectTimeout: Infinity };
+    const { connector } = await setUp(t, addresses, options);
+    assert.equal(await call(connector.httpsAgent, "https://billing/"), "billing");
+    await waitFor("the stalled connection is closed", () => stalled[0]?.destroyed === true);
+  });
+
+  test("a pending connection emits timeout, and ends with destroy or connectTimeout", async (t) => {
+    const stalled: Socket[] = [];
+    const address = await startTcp(t, (socket) => stalled.push(socket));
+    const stream = (await setUp(t, [address], { tls: {}, connectTimeout: Infinity })).connector.connect("billing");
+    await once(stream.setTimeout(1), "timeout");
+    await waitFor("the connection is accepted", () => stalled.length === 1);
+    stream.destroy();
+    await waitFor("the connection is closed", () => stalled[0]!.destroyed);
+    const { connector } = await setUp(t, [address], { tls: {}, connectTimeout: 10 });
+    await assert.rejects(text(connector.connect("billing")), { code: "CONNECTION_FAILED" });
+  });
+
+  test("an instance is ejected after one reset, or five abandoned connections, and nothing is sent twice", async (t) => {
+    using healthy = await respondWith("healthy");
+    for (const failures of [1, 5]) {
+      const onRequest = (socket: Socket): unknown => (failures === 1 ? socket.resetAndDestroy() : agent.destroy());
+      const failing = await startTcp(t, (socket) => socket.once("data", () => onRequest(socket)));
+      const { agent } = await setUp(t, [failing, healthy.address], { retry: { maxAttempts: 3 } });
+      for (let index = 0; index < failures; index++) await assert.rejects(call(agent), { code: "ECONNRESET" });
+      assert.equal(await call(agent), "healthy");
+    }
+  });
+
+  test("other hosts, options without effect and a closed connector are rejected", async (t) => {
+    const { connector, agent, client } = await setUp(t, []);
+    for (const host of ["billing:8080", "billing:443", "localhost", "example.com", "[::1]"]) {
+      await assert.rejects(call(agent, `http://${host}/`), { code: "HOST_NOT_ALLOWED" });
+    }
+    for (const options of [{ attemptTimeout: 1 }, { retry: { budget: 1 } }, { strategy: "consistentHash" }]) {
+      assert.throws(() => new Registry(client).createConnector(options as ConnectorOptions), InvalidArgumentError);
+    }
+    await connector.close();
+    await assert.rejects(call(agent), { code: "CLOSED" });
+  });
+});
