@@ -576,7 +576,8 @@ const clientFilesWith = (pattern: RegExp): string[] =>
     .filter((file) => pattern.test(withoutComments(textOf.get(file) ?? "")));
 
 test("the SDK and the recipes use no timers, time or randomness of Node.js directly", () => {
-  const timers = /(?<!\.)\bset(Timeout|Interval|Immediate)\b|node:timers|AbortSignal\.timeout/;
+  // The lookahead skips two forms that use no timer: the declaration of a method, and its name in a union type.
+  const timers = /(?<!\.)\bset(Timeout|Interval|Immediate)\b(?!\(\w+: |" \| )|node:timers|AbortSignal\.timeout/;
   const time = /Date\.now|new Date\(\)|performance\.now|hrtime/;
   const random = /Math\.random|\brandom(UUID|Bytes|Int|Fill)|getRandomValues/;
   assert.deepEqual(clientFilesWith(timers), ["sdk/internal/clock.ts"]);

@@ -4,7 +4,12 @@ import { checkPositiveInteger } from "../../../sdk/internal/options.ts";
 import { redactUrl } from "../../../sdk/internal/redact-url.ts";
 import { checkedService } from "../records/endpoint-record.ts";
 import { type CallPolicy, type ResolverFactory, ServiceCaller } from "./service-caller.ts";
-import type { FetchOptions } from "./service-fetch.ts";
+
+interface HostOptions {
+  readonly namePrefix?: string | undefined;
+  readonly serviceHosts?: { readonly [host: string]: string } | undefined;
+  readonly maxServices?: number | undefined;
+}
 
 export class ServiceCallers {
   readonly serviceHosts: ReadonlyMap<string, string>;
@@ -15,7 +20,7 @@ export class ServiceCallers {
   /** By service name, least recently used first. */
   readonly #callers = new Map<string, ServiceCaller>();
 
-  constructor(createResolver: ResolverFactory, policy: CallPolicy, options: FetchOptions) {
+  constructor(createResolver: ResolverFactory, policy: CallPolicy, options: HostOptions) {
     const { namePrefix = "", serviceHosts = {}, maxServices = 256 } = options;
     checkPositiveInteger(maxServices, "maxServices");
     this.#namePrefix = namePrefix;

@@ -1,7 +1,7 @@
 // Sockets and HTTP agents that connect by service name.
-import http from "node:http";
-import https from "node:https";
-import net from "node:net";
+import * as http from "node:http";
+import * as https from "node:https";
+import net, { type Socket } from "node:net";
 import type { Duplex } from "node:stream";
 import tls from "node:tls";
 import { ClosedError, InvalidArgumentError, QuorateError } from "../../../sdk/index.ts";
@@ -58,20 +58,20 @@ export class ServiceConnector implements AsyncDisposable {
   }
 
   /** Returns a stream at once, like `net.connect`, or like `tls.connect` if the connector has the `tls` option. */
-  connect(host: string): Duplex & Pick<net.Socket, "setTimeout" | "setNoDelay" | "setKeepAlive" | "ref" | "unref"> {
+  connect(host: string): Duplex & Pick<Socket, "setTimeout" | "setNoDelay" | "setKeepAlive" | "ref" | "unref"> {
     checkType(host, "string", "host");
-    return this.#open(this.#tls === undefined ? "tcp" : "tls", { host }) as Duplex as net.Socket;
+    return this.#open(this.#tls === undefined ? "tcp" : "tls", { host }) as Duplex as Socket;
   }
 
   /** The `connect` option of an undici dispatcher. It uses TLS for `https:` URLs. */
   readonly undiciConnect = (
     { protocol, hostname: host, port }: { protocol: string; hostname: string; port: string },
-    callback: (...result: [null, net.Socket] | [Error, null]) => void,
+    callback: (...result: [null, Socket] | [Error, null]) => void,
   ): void => {
     const socket = this.#open(protocol === "http:" ? "http" : "https", { host, port: Number(port) });
     const onError = (error: Error): void => callback(error, null);
     socket.setNoDelay().setKeepAlive(true, 60_000).once("error", onError);
-    socket.once("connect", () => callback(null, socket.off("error", onError) as Duplex as net.Socket));
+    socket.once("connect", () => callback(null, socket.off("error", onError) as Duplex as Socket));
     // undici unreferences a socket exactly while it is idle.
     socket.once("retire", () =>
       socket.isReferenced ? socket.once("unref", () => socket.destroy()) : socket.destroy(),
@@ -118,7 +118,7 @@ export class ServiceConnector implements AsyncDisposable {
     }
     const caller = this.#callers.get(service);
     const isSecure = scheme === "https" || scheme === "tls";
-    const connect: (options: net.NetConnectOpts) => net.Socket = isSecure ? tls.connect : net.connect;
+    const connect: (options: net.NetConnectOpts) => Socket = isSecure ? tls.connect : net.connect;
     const settings = { servername: host, ...rest, ...(isSecure && this.#tls), allowHalfOpen: true };
     const { connectTimeoutMs, options } = this.#policy;
     const { signal } = stream.destruction;
@@ -151,7 +151,7 @@ export class ServiceConnector implements AsyncDisposable {
 }
 
 /** The kernel accepts connections even for a frozen process, so only data shows that an instance works. */
-const firstResponse = (socket: net.Socket, destroyed: AbortSignal): Promise<AttemptResult> =>
+const firstResponse = (socket: Socket, destroyed: AbortSignal): Promise<AttemptResult> =>
   new Promise((resolve) => {
     socket.once("data", () => resolve({ end: "success" }));
     // The "close" event would come after the client's retry.
