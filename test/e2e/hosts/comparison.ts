@@ -47,7 +47,11 @@ export function startLoad(client: Client, url: string, onSuccess?: () => void): 
   const loops = Array.from({ length: 4 }, async () => {
     while (!isStopped && failures.length === 0) {
       try {
-        const response = await fetch(url, { method: "POST" });
+        const response = await fetch(url, {
+          method: "POST",
+          headers: { "content-type": "application/json" },
+          body: "{}",
+        });
         assert.equal(response.status, 200, await response.text());
         onSuccess?.();
       } catch (error) {
