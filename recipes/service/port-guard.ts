@@ -3,12 +3,12 @@
 import { subscribe, unsubscribe } from "node:diagnostics_channel";
 import type { IncomingMessage, ServerResponse } from "node:http";
 import type { AddressInfo, Server, Socket } from "node:net";
-import type { Clock } from "../../sdk/internal/clock.ts";
+import type { Client } from "../../sdk/index.ts";
 import { formatDestination } from "../registry/calls/destination.ts";
 import { intentHeader, rejectionHeader } from "../registry/calls/intended-instance.ts";
 import { isOwnService } from "../registry/registration/own-services.ts";
 
-/** A registration that lasts this much longer is being kept alive, for example by a sidecar, and must not be hidden. */
+/** By then, the registration of a crashed process has expired, unless its TTL is far above the default. */
 const guardMs = 60_000;
 /** They also reveal servers that the application cannot pass, such as that of Next.js, before a request is emitted. */
 const channels = ["net.server.socket", "http.server.request.start"];
@@ -18,15 +18,33 @@ type Bound = Pick<AddressInfo, "port"> | string;
 const portOf = (bound: Bound | null | undefined) => (typeof bound === "string" ? bound : bound?.port);
 
 /** Guards the HTTP servers on the port or path `bound`. `configured` is the advertised address, if the user chose it. */
-export function guardPort(clock: Clock, name: string, bound: Bound, configured: string | undefined): void {
+export function guardPort(
+  { clock, lease: leases }: Pick<Client, "clock" | "lease">,
+  name: string,
+  bound: Bound,
+  configured: string | undefined,
+): void {
   const startMs = clock.wallMs();
   const guarded = new Set<Server>();
+  /** The leases that were renewed after the start. Their process is a sidecar, whose registration must not be hidden. */
+  const renewed = new Set<string>();
+  let checking: Promise<unknown> | undefined;
+  const check = async (lease: string): Promise<void> => {
+    const elapsedMs = clock.wallMs() - startMs;
+    const ttl = await leases.timeToLive(BigInt(lease));
+    // The server rounds to seconds.
+    if (ttl !== undefined && ttl.grantedTtlMs - ttl.remainingMs + 1000 < elapsedMs) renewed.add(lease);
+  };
   const isForPredecessor = (intent: string, { localAddress = "", localPort: port }: Socket): boolean => {
-    const { service = "", address = "", to = "", since } = Object.fromEntries(new URLSearchParams(intent));
+    const { service = "", address = "", to = "", since, lease = "" } = Object.fromEntries(new URLSearchParams(intent));
     const hosts = [localAddress.replace(/^::ffff:/, ""), configured ?? "localhost"];
     const own = [configured, `unix:${portOf(bound)}`, ...hosts.map((host) => formatDestination({ host, port }))];
     // A request that was sent to another address has been forwarded here on purpose.
-    return own.includes(to) && Number(since) < startMs && service !== name && !isOwnService(service, address);
+    const isForOther = own.includes(to) && service !== name && !isOwnService(service, address);
+    if (!isForOther || Number(since) >= startMs || renewed.has(lease)) return false;
+    // After a failed check, the next call starts another.
+    checking ??= Promise.allSettled([check(lease)]).then(() => (checking = undefined));
+    return true;
   };
   const onSocket = (message: unknown): void => {
     const { server } = (message as { socket: { server?: Server } }).socket;

@@ -465,7 +465,7 @@ export class QuorateService<T = unknown>
 
   async #store(service: string, bound: AddressInfo | string | undefined, signal: AbortSignal): Promise<void> {
     const configured = configuredAddress(this.#options.address);
-    if (bound !== undefined) guardPort(this.client.clock, service, bound, configured);
+    if (bound !== undefined) guardPort(this.client, service, bound, configured);
     // The previous registration may have the same key.
     await this.#deregistering;
     this.#registration = undefined;

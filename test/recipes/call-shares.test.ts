@@ -120,6 +120,7 @@ simulate("ordinary cancellations eject no instance", async (simulation) => {
     atOnce: (call, index) => call(index % 3 === 0 ? after(2) : healthy, index),
     everyCall: (call, index) => call(after(300), index),
     typeAhead: (call, index) => call(index % 10 === 0 ? () => [300, "success"] : after(150), index),
+    slowRoute: (call, index) => (index % 2 ? call(after(150), 0, { route: "/search" }) : call(healthy, index)),
     batch: (call, index) => Promise.all(range(index === 0 ? 60 : 0).map((user) => call(after(3000), user))),
     besideSuccesses: (call) => Promise.all(range(20).map((user) => call(user === 0 ? after(1500) : healthy, user))),
     streams: (call, index) => call(after(1500), index, { isStream: true }),
@@ -165,6 +166,21 @@ simulate("instances that alone are unavailable are ejected, even if they are a w
           await call((host) => [5, host < "h2" ? "unavailable" : "success"], user, { isRepeatable });
         assert.deepEqual(new Set(await hostsOfUsers()), new Set(["h2", "h3"]), strategy);
       }
+    }
+  }
+});
+
+simulate("an instance that fails only its writes is ejected", async (simulation) => {
+  const createCaller = await startService(simulation, 3);
+  for (const strategy of strategies) {
+    for (const hasId of [false, true]) {
+      const { call, hostsOfUsers } = createCaller({ strategy });
+      for (const user of range(60)) {
+        const write = { isRepeatable: false, route: `POST /orders/${hasId ? user : ""}` };
+        await call((host) => [5, host === "h0" ? "unavailable" : "success"], user, write);
+        await hostsOfUsers();
+      }
+      assert.deepEqual(new Set(await hostsOfUsers()), new Set(["h1", "h2"]), `${strategy}, ${hasId}`);
     }
   }
 });

@@ -148,10 +148,10 @@ eachTarget((world) => {
     await assert.rejects(text(connector.connect("billing")), { code: "CONNECTION_FAILED" });
   });
 
-  test("an instance is ejected after one reset, or five abandoned connections, and nothing is sent twice", async (t) => {
+  test("an instance is ejected after one reset or close, or five abandoned connections, and nothing is sent twice", async (t) => {
     using healthy = await respondWith("healthy");
-    for (const failures of [1, 5]) {
-      const onRequest = (socket: Socket): unknown => (failures === 1 ? socket.resetAndDestroy() : agent.destroy());
+    for (const [failures, end] of [[1, "resetAndDestroy"], [1, "end"], [5]] as const) {
+      const onRequest = (socket: Socket): unknown => (end ? socket[end]() : agent.destroy());
       const failing = await startTcp(t, (socket) => socket.once("data", () => onRequest(socket)));
       const { agent } = await setUp(t, [failing, healthy.address], { retry: { maxAttempts: 3 } });
       for (let index = 0; index < failures; index++) await assert.rejects(call(agent), { code: "ECONNRESET" });

@@ -17,6 +17,7 @@ import { encodeEndpoint } from "../../recipes/registry/records/endpoint-record.t
 import { guardPort } from "../../recipes/service/port-guard.ts";
 import { tempDir } from "../support/temp-dir.ts";
 import { VirtualClock } from "../support/virtual-clock.ts";
+import { waitFor } from "../support/wait.ts";
 import { inOrder, listen, startHttp } from "./backends.ts";
 import { eachTarget } from "./support.ts";
 
@@ -176,11 +177,21 @@ eachTarget((world) => {
     await assert.rejects(call("killed", { method: "POST", body, duplex: "half" }), expected);
   });
 
+  test("a sidecar's earlier registration is served once its lease is renewed", async (t) => {
+    const { client, lease, put, call } = await setUp(t, hosts.server);
+    await put("sidecar", 1);
+    assert.equal(await call("sidecar"), "200 fallback");
+    await waitFor("it is served", async () => {
+      (await client.lease.adopt(lease.id)).detach();
+      return (await call("sidecar")) === "200 mailer";
+    });
+  });
+
   test("a registration that outlives the first minute of a server is served", async (t) => {
     const { put, call } = await setUp(t, hosts.server);
     using backend = await startHttp(respond("backend"));
     const clock = new VirtualClock();
-    guardPort(clock, "backend", backend, undefined);
+    guardPort({ clock, lease: { timeToLive: async () => undefined } as never }, "backend", backend, undefined);
     await put("sidecar", 1, backend.address);
     await clock.advance(59_999);
     assert.equal(await call("sidecar"), "200 fallback");

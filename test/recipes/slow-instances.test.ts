@@ -174,6 +174,9 @@ eachTarget((world) => {
       const inits: ServiceRequestInit[] = [
         ...["POST", "PATCH", "PUT", "DELETE"].map((method) => ({ method })),
         { idempotent: false },
+        { affinity: "user" },
+        { method: "PUT", idempotent: true },
+        { method: "POST", idempotent: true, headers: { "Idempotency-Key": "1" } },
       ];
       const writes = inits.map(async (init) => (await fetch(new Request("http://billing/"), init)).text());
       await waitFor("all arrive", () => pending.length === inits.length);

@@ -73,7 +73,7 @@ export interface Call<A extends Attempt> {
   /** A stream or an upload may get no response for any time, so its cancellation shows nothing about its instance. */
   readonly isStream?: boolean | undefined;
   readonly affinity?: string | undefined;
-  /** The path of the URL or of the gRPC method. */
+  /** The HTTP method and path, or the path of the gRPC method. */
   readonly route?: string | undefined;
   readonly signal: AbortSignal | undefined;
   /** For a call that keeps waiting: after how long without a response its instance is suspected of being frozen. */

@@ -70,6 +70,7 @@ export class DeferredSocket extends Duplex {
 
   override _writev(writes: { chunk: Buffer }[], callback: Callback): void {
     this.#defer(() => {
+      if (this.errored) return callback(this.errored);
       this.#socket.cork();
       for (const write of writes) this.#socket.write(write.chunk, write === writes.at(-1) ? callback : undefined);
       this.#socket.uncork();

@@ -12,8 +12,9 @@ export const rejectionHeader = "quorate-rejected";
 /** Returns the value of {@link intentHeader}, or `undefined` if the endpoint belongs to no process. */
 export function intentOf({ registrant, address }: ServiceEndpoint, destination: Destination): string | undefined {
   if (registrant === undefined) return undefined;
-  const { service, sinceMs } = registrant;
-  return String(new URLSearchParams({ service, address, to: formatDestination(destination), since: String(sinceMs) }));
+  const { service, sinceMs, leaseId } = registrant;
+  const to = formatDestination(destination);
+  return String(new URLSearchParams({ service, address, to, since: String(sinceMs), lease: String(leaseId) }));
 }
 
 /** Whether the request was rejected before the application saw it. */

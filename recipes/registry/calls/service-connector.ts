@@ -154,6 +154,8 @@ export class ServiceConnector implements AsyncDisposable {
 const firstResponse = (socket: Socket, destroyed: AbortSignal): Promise<AttemptResult> =>
   new Promise((resolve) => {
     socket.once("data", () => resolve({ end: "success" }));
+    // A TCP proxy without a backend accepts, and then closes.
+    socket.once("end", () => resolve({ end: socket.writableEnded ? "success" : "reset" }));
     // The "close" event would come after the client's retry.
     onAbort(destroyed, () => resolve({ end: socket.errored ? "reset" : socket.writableEnded ? "success" : "error" }));
   });

@@ -58,7 +58,8 @@ export interface ServiceRequestInit extends RequestInit {
   attemptTimeout?: Duration | undefined;
   /**
    * Whether the request may be executed twice. Set it for a POST with an idempotency key. Default: `true` for GET,
-   * HEAD, OPTIONS, PUT and DELETE (RFC 9110, section 9.2.2). An explicit `true` also allows hedging, as for a GET.
+   * HEAD, OPTIONS, PUT and DELETE (RFC 9110, section 9.2.2). With `true`, a POST without the header `Idempotency-Key`
+   * counts as a read, which may run on two instances at once.
    */
   idempotent?: boolean | undefined;
   /** With the strategy `consistentHash`, requests with the same affinity go to the same instance. */
@@ -219,10 +220,11 @@ class FetchClient {
     try {
       const last = await this.#callers.get(service).run<HttpAttempt>({
         isRepeatable: (init?.idempotent ?? idempotentMethods.includes(method)) && !(body instanceof StreamedBody),
-        isHedgeable: init?.idempotent ?? safeMethods.includes(method),
+        // Only the instance of an affinity may have the state for the response.
+        isHedgeable: mayBeRead(outgoing) && init?.affinity === undefined,
         isStream: body instanceof StreamedBody,
         affinity: init?.affinity,
-        route: url.pathname,
+        route: `${method} ${url.pathname}`,
         signal,
         suspectAfterMs: isCallerLimited && !(body instanceof StreamedBody) ? attemptTimeoutMs : undefined,
         attempt: async (endpoint, gate) => {
@@ -264,6 +266,10 @@ class FetchClient {
     }
   }
 }
+
+/** A repeatable POST is a query, as in GraphQL, unless it needs a key for that. */
+const mayBeRead = ({ method, headers }: OutgoingRequest): boolean =>
+  safeMethods.includes(method) || (method === "POST" && !("idempotency-key" in headers));
 
 function pushbackOf({ message }: AnsweredExchange): Pushback | undefined {
   return httpPushback(message.statusCode, (name) => message.headers[name], systemClock.wallMs());

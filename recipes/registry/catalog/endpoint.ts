@@ -25,8 +25,8 @@ export interface ServiceEndpoint<M = unknown> {
   readonly weight: number;
   /** @internal An opaque string that changes whenever the instance registers again. */
   readonly incarnation: string;
-  /** @internal The newest process's service, which may be nested, and registration time. Unset for a permanent entry. */
-  readonly registrant?: { readonly service: string; readonly sinceMs: number } | undefined;
+  /** @internal The newest process's service, which may be nested, registration time and lease. Unset for a permanent entry. */
+  readonly registrant?: { readonly service: string; readonly sinceMs: number; readonly leaseId: bigint } | undefined;
   /** Registration time according to the instance's clock; `undefined` if another client library registered it. */
   readonly registeredAt: Date | undefined;
   /** Revision of the last change. */
@@ -76,7 +76,8 @@ function toEndpoint<M>(
   const isPermanent = members.some(({ leaseId, value }) =>
     value.instance ? value.instance.isPersistent : leaseId === 0n,
   );
-  const sinceMs = Math.max(...members.map(({ value }) => value.instance?.since?.getTime() ?? 0));
+  const { leaseId, value: newest } = members.reduce((a, b) => (a.createRevision > b.createRevision ? a : b));
+  const sinceMs = newest.instance?.since?.getTime() ?? 0;
   const endpoint = {
     key,
     id: key.slice(instancePrefix(scope, service).length),
@@ -87,7 +88,7 @@ function toEndpoint<M>(
     zone,
     weight: members.reduce((sum, { value }) => sum + (value.instance?.weight ?? 1), 0),
     incarnation: instance === undefined ? `${key}@${oldest.createRevision}` : `${instance.id}/${instance.epoch}`,
-    registrant: isPermanent ? undefined : { service: serviceOf(scope, key) ?? service, sinceMs },
+    registrant: isPermanent ? undefined : { service: serviceOf(scope, key) ?? service, sinceMs, leaseId },
     registeredAt: instance?.since,
     revision: members.reduce((newest, { modRevision }) => (modRevision > newest ? modRevision : newest), 0n),
   };

@@ -12,8 +12,10 @@ import { ZonePicker } from "./zone-picker.ts";
 const maxPushbackMs = 60_000;
 /** This many cancellations of overdue calls, without a success in between, eject an endpoint. */
 const maxAborts = 3;
-/** A call is overdue after twice the service's recent response time, within these bounds. */
+/** A call is overdue after twice its route's recent response time, within these bounds. */
 const overdueMs = { min: 40, max: 1000 } as const;
+/** One ID may fail on every endpoint, so a success with another ID counts only against this many errors. */
+const maxPatternErrors = 3;
 /** How long an error shows that its route fails on its endpoint. */
 const errorTtlMs = 30_000;
 
@@ -48,7 +50,9 @@ class Calls {
   lastSuccessMs = Number.NEGATIVE_INFINITY;
   aborts = 0;
   lastAbortMs = Number.NEGATIVE_INFINITY;
-  lastError: { readonly route: string; readonly verdict: Verdict; readonly atMs: number } | undefined;
+  lastResponse: { readonly route: string; readonly durationMs: number } | undefined;
+  /** `count` is the number of errors in a row with the pattern of `route`. */
+  lastError: { route: string; verdict: Verdict; atMs: number; count: number } | undefined;
   isExpired = false;
   pausedUntilMs = Number.NEGATIVE_INFINITY;
   isUnreachable = false;
@@ -84,8 +88,6 @@ export class Balancer<M> {
   readonly #pausedRoutes = new PausedRoutes();
   #tracked: ReadonlyMap<string, Tracked<M>> = new Map();
   #candidates: readonly Tracked<M>[] = [];
-  /** The slowest recent response time. */
-  #responseMs = 0;
 
   constructor(timing: Timing, options: BalancerOptions, onEvent: (event: "failure" | "ejection") => void) {
     this.#timing = timing;
@@ -143,8 +145,11 @@ export class Balancer<M> {
         this.#pausedRoutes.onSuccess(pausedUntilMs);
       }
       const isError = route !== undefined && (verdict === "error" || verdict === "unavailable");
-      if (isError) calls.lastError = { route, verdict, atMs: nowMs };
-      const isExcused = isError && this.#failsEverywhere(patternOf(route), nowMs);
+      if (isError) {
+        const earlier = calls.lastError && isAlike(calls.lastError.route, route) ? calls.lastError.count : 0;
+        calls.lastError = { route, verdict, atMs: nowMs, count: earlier + 1 };
+      }
+      const isExcused = isError && this.#failsEverywhere(route, nowMs);
       const isEjection = this.#outliers.end(incarnation, isExcused ? undefined : verdict, startMs, nowMs);
       if (pushback !== undefined) {
         const untilMs = nowMs + Math.min(pushback.delayMs, maxPushbackMs);
@@ -172,48 +177,54 @@ export class Balancer<M> {
       report: (verdict, pushback) => {
         if (this.#tracked.get(endpoint.key)?.incarnation === incarnation) report(verdict, pushback);
       },
-      onResponse: () => this.#onResponse(calls, route, startMs),
-      onAbort: () => end(this.#countAbort(calls, startMs)),
+      onResponse: () => this.#onResponse(calls, route ?? "", startMs),
+      onAbort: () => end(this.#countAbort(calls, route ?? "", startMs)),
       silentForMs: () => this.#timing.clock.nowMs() - calls.lastSuccessMs,
       isExpired: () => calls.isExpired,
       suspect: () => (calls.lastSuccessMs < startMs ? report("failure") : undefined),
     };
   }
 
-  #failsEverywhere(pattern: string, nowMs: number): boolean {
+  #failsEverywhere(route: string, nowMs: number): boolean {
     return this.#candidates.every(
       ({ calls: { lastError } }) =>
-        lastError !== undefined && nowMs - lastError.atMs < errorTtlMs && patternOf(lastError.route) === pattern,
+        lastError !== undefined && nowMs - lastError.atMs < errorTtlMs && isAlike(lastError.route, route),
     );
   }
 
   /** A route that works here shows that the endpoints where it was unavailable are at fault, unless it failed here too. */
-  #onResponse(own: Calls, route: string | undefined, startMs: number): void {
+  #onResponse(own: Calls, route: string, startMs: number): void {
     const nowMs = this.#timing.clock.nowMs();
-    this.#responseMs = Math.max(nowMs - startMs, this.#responseMs / 2);
+    own.lastResponse = { route, durationMs: nowMs - startMs };
     own.lastSuccessMs = nowMs;
     own.aborts = 0;
-    const hasFailedHere = own.lastError?.route === route;
+    const hasFailedHere = own.lastError !== undefined && isAlike(own.lastError.route, route);
     for (const { calls, incarnation } of this.#candidates) {
-      if (route === undefined || calls.lastError?.route !== route) continue;
-      const { verdict, atMs } = calls.lastError;
+      if (calls.lastError !== undefined && nowMs - calls.lastError.atMs >= errorTtlMs) calls.lastError = undefined;
+      if (calls.lastError === undefined || !isAlike(calls.lastError.route, route)) continue;
+      const { verdict, atMs, count } = calls.lastError;
+      if (!hasFailedHere && calls.lastError.route !== route && count < maxPatternErrors) continue;
       calls.lastError = undefined;
-      if (hasFailedHere || verdict !== "unavailable" || calls.lastSuccessMs > atMs) continue;
+      if (hasFailedHere || verdict !== "unavailable") continue;
       if (this.#outliers.end(incarnation, "failure", atMs, nowMs)) this.#onEvent("ejection");
     }
   }
 
   /** Each period of silence counts once, so calls that are canceled together are one abort. */
-  #countAbort(own: Calls, startMs: number): Verdict | undefined {
+  #countAbort(own: Calls, route: string, startMs: number): Verdict | undefined {
     const nowMs = this.#timing.clock.nowMs();
-    const hasComparison = this.#candidates.some(({ calls }) => calls.lastSuccessMs > own.lastAbortMs);
-    const expectedMs = hasComparison ? Math.max(overdueMs.min, 2 * this.#responseMs) : overdueMs.max;
+    const durationsMs = this.#candidates.flatMap(({ calls: { lastSuccessMs, lastResponse: last } }) =>
+      last && lastSuccessMs > own.lastAbortMs && isAlike(last.route, route) ? [last.durationMs] : [],
+    );
+    const expectedMs = durationsMs.length > 0 ? Math.max(overdueMs.min, 2 * Math.max(...durationsMs)) : overdueMs.max;
     const silentMs = nowMs - Math.max(startMs, own.lastSuccessMs, own.lastAbortMs);
     if (silentMs < Math.min(expectedMs, overdueMs.max)) return undefined;
     own.lastAbortMs = nowMs;
     return ++own.aborts >= maxAborts ? "failure" : undefined;
   }
 }
+
+const isAlike = (a: string, b: string): boolean => a === b || patternOf(a) === patternOf(b);
 
 /** Returns the items that match, or all if none does. */
 function preferring<T>(items: readonly T[], matches: (item: T) => boolean): readonly T[] {

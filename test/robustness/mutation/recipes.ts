@@ -719,7 +719,7 @@ export const recipeMutants: readonly RecipeMutant[] = [
     name: "recipes/write-is-hedged",
     description: "A slow PUT or DELETE runs on two instances at once.",
     file: "recipes/registry/calls/service-fetch.ts",
-    line: "init?.idempotent ?? safeMethods.includes(method)",
+    line: "mayBeRead(outgoing)",
     broken: "true",
     killedBy: ["slow-instances", "a slow write with a signal is not hedged"],
   },
