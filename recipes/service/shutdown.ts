@@ -3,8 +3,16 @@
 
 import { type Client, ClosedError, type Duration } from "../../sdk/index.ts";
 import { createDeferred, raceAbort } from "../../sdk/internal/abort.ts";
-import { keepProcessAlive, sleep, systemClock, type Timer, waitAtMost } from "../../sdk/internal/clock.ts";
+import {
+  keepAliveDuring,
+  keepProcessAlive,
+  sleep,
+  systemClock,
+  type Timer,
+  waitAtMost,
+} from "../../sdk/internal/clock.ts";
 import type { Job, Registered, WorkGroup } from "../../sdk/internal/guarded-work.ts";
+import { unrefStandingWaits } from "../../sdk/internal/standing-waits.ts";
 import { warn } from "../../sdk/internal/warn.ts";
 import { toMs } from "../../sdk/internal.ts";
 import { reasonOf } from "../errors.ts";
@@ -19,7 +27,7 @@ const reserve = { share: 0.2, maxMs: 5000 } as const;
 const serverLimitMarginMs = 50;
 /** When a slow shutdown reports its pending steps, in case the process is killed before the grace period ends. */
 const progressAfterMs = 8000;
-/** How long a signal waits for the cluster to confirm crash detection, and a restart for the release of the locks. */
+/** How long a signal waits for the cluster to confirm crash detection, and an immediate exit for callbacks. */
 const lastCallTimeoutMs = 500;
 const cutoffReason = "the grace period of the shutdown is ending";
 
@@ -122,10 +130,10 @@ export class Shutdown {
     return this.#phase === "handingOver" || this.#phase === "closing";
   }
 
-  /** Whether there is a server or a framework that, as far as can be seen, the application has not stopped. */
-  get isServing(): boolean {
-    const hasOpenServer = this.#server !== undefined && this.#server.server?.listening !== false;
-    return this.#drained === undefined && (hasOpenServer || this.stopApplication !== undefined);
+  /** Whether the application has stopped its server or framework, as far as that can be seen. */
+  get serverState(): "none" | "open" | "stopped" {
+    if (this.#drained !== undefined || this.#server?.server?.listening === false) return "stopped";
+    return (this.#server ?? this.stopApplication) ? "open" : "none";
   }
 
   /**
@@ -142,6 +150,16 @@ export class Shutdown {
     await this.drain();
     await this.step("the application", async () => this.stopApplication?.(signal));
     await this.close();
+  }
+
+  /** Excludes the connections and callbacks from the sequence, because the application has not waited for them either. */
+  async abandonWork(reason: string): Promise<void> {
+    if (this.#server !== undefined) this.#awaited.add(this.#server);
+    this.#work.refuses = "all";
+    this.interruptCallbacks(reason);
+    const returned = Promise.all(this.#claim(this.#work.callbacks()).map((each) => this.#work.untilReturned(each)));
+    await keepAliveDuring(waitAtMost(systemClock, returned, lastCallTimeoutMs, undefined));
+    for (const { label } of this.#work.callbacks()) this.warn(`the process exits during the callback of ${label}`);
   }
 
   /** For an immediate exit. Crash detection frees the locks of a callback that does not return in time. */
@@ -218,12 +236,20 @@ export class Shutdown {
         this.#stopJobs(),
       ]);
     }
-    // If the listener stops nothing, the process now becomes idle. A server still accepts while anything else runs.
-    this.#server?.server?.unref();
-    for (const connections of this.connections) connections.unref();
     this.#phase = "handedOver";
     this.#cutoff = new AbortController();
-    this.#replaceTimers(systemClock.setTimer(this.#plan.gracePeriodMs, () => void this.#stopLeftovers(signal)));
+    const { gracePeriodMs } = this.#plan;
+    this.#replaceTimers(
+      // Not at once, because a listener may start its shutdown from a timer that does not keep the process alive.
+      systemClock.setTimer(gracePeriodMs / 4, () => this.#unrefServers()),
+      systemClock.setTimer(gracePeriodMs, () => void this.#stopLeftovers(signal)),
+    );
+  }
+
+  /** Lets the process become idle if the listener stops nothing. A server still accepts while anything else runs. */
+  #unrefServers(): void {
+    this.#server?.server?.unref();
+    for (const connections of this.connections) connections.unref();
   }
 
   /** Stops what the application has left to the service, which may be all that keeps the process alive. */
@@ -235,6 +261,7 @@ export class Shutdown {
     );
     if (this.stopApplication !== undefined) return this.closeApplication(signal);
     this.interruptCallbacks("the grace period of the shutdown has ended", { onlyLeaders: true });
+    unrefStandingWaits("work");
     // The application may still close the server, which must not fail.
     if (this.#server?.server) void closeAhead([this.#server.server]);
     for (const target of [...this.workers, ...this.resources]) {
@@ -272,7 +299,7 @@ export class Shutdown {
   async #stopWorkers(workers: readonly ShutdownStep[]): Promise<void> {
     const stopping = this.#claim(workers).map((worker) => this.#stop(worker));
     // A new leader would miss the abort of the signal, and keep the other candidates waiting.
-    this.#work.refuses = "leaderships";
+    if (this.#work.refuses === "none") this.#work.refuses = "leaderships";
     this.#plan.onState("stopping");
     await Promise.all(stopping);
   }

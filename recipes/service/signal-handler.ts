@@ -112,16 +112,19 @@ class SignalHandler {
   /** The signal is held back because a host closes idle connections at once, which fails the calls on their way. */
   async #handOver(signal: NodeJS.Signals, interceptor: SignalInterceptor): Promise<void> {
     interceptor.hold();
+    const takingWork = this.#servicesOf(signal).filter((service) => !service.isScript());
     const shutdowns = this.#begin(signal, { isExiting: false });
     await Promise.all(shutdowns.map((shutdown) => shutdown.handOver(signal)));
-    unrefStandingWaits();
+    unrefStandingWaits("background");
     void this.#closeWhenIdle(signal);
     const { isOnlyFlushed } = interceptor;
-    const results = interceptor.release();
+    // The error of a listener must be an uncaught exception, not a rejection.
+    const results = await new Promise<unknown[]>((resolve) => queueMicrotask(() => resolve(interceptor.release())));
     if (!isOnlyFlushed || !results.some((result) => result instanceof Promise)) return;
     await Promise.all(results);
     // The listeners have finished without stopping anything, so none of them will end the process.
-    if (!this.#stop?.isExiting && shutdowns.some((shutdown) => shutdown.isServing)) await this.#exit(signal);
+    if (!this.#stop?.isExiting && takingWork.some(({ shutdown }) => shutdown.serverState !== "stopped"))
+      await this.#exit(signal);
   }
 
   async #closeWhenIdle(signal: NodeJS.Signals): Promise<void> {
@@ -137,7 +140,11 @@ class SignalHandler {
 
   async #closeAndRaise(signal: NodeJS.Signals): Promise<void> {
     const shutdowns = this.#begin(signal, { isExiting: true });
-    for (const shutdown of shutdowns) shutdown.interruptCallbacks(finishedReason, { onlyLeaders: true });
+    // A listener that has left the server open, as that of when-exit does, has only passed the signal on.
+    if (shutdowns.every((shutdown) => shutdown.serverState !== "open")) {
+      processGuard().applicationOwnsExit = true;
+      await Promise.all(shutdowns.map((shutdown) => shutdown.abandonWork(finishedReason)));
+    }
     await Promise.all(shutdowns.map((shutdown) => shutdown.closeApplication(signal)));
     await raise(signal);
   }

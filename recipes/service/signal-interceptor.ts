@@ -29,12 +29,12 @@ export class SignalInterceptor {
 
   /** Whether another listener is responsible for ending the process. */
   get isHandled(): boolean {
-    return this.#others().length > signalExitCount();
+    return this.#isReleased ? !this.isOnlyFlushed : this.#others().length > signalExitCount();
   }
 
-  /** Whether the other listeners also run at a normal end of the process, as those that flush telemetry do. */
+  /** Whether the other listeners look like that of OpenTelemetry's `register`, which also flushes at a normal end. */
   get isOnlyFlushed(): boolean {
-    const atEnd = emitter.listeners("beforeExit");
+    const atEnd = Symbol.for("opentelemetry.js.api.1") in globalThis ? emitter.listeners("beforeExit") : [];
     return this.#others().filter((raw) => !atEnd.includes(raw.listener ?? raw)).length <= signalExitCount();
   }
 
@@ -63,14 +63,15 @@ export class SignalInterceptor {
   }
 
   #listen(): void {
-    if (!emitter.listeners(this.#signal).includes(this.#own)) emitter.on(this.#signal, this.#own);
+    if (!emitter.listeners(this.#signal).includes(this.#own)) emitter.prependListener(this.#signal, this.#own);
   }
 
   /** Puts the other listeners behind ours, in their order. The signal has a listener throughout. */
   #arrange(): void {
     this.#isArranging = true;
     this.#listen();
-    const others = this.#others();
+    // The `process` of Bun neither reveals that a listener was added with `once`, nor removes a wrapper.
+    const others = "bun" in process.versions ? [] : this.#others();
     for (const raw of others) emitter.off(this.#signal, raw);
     for (const raw of others) {
       const original = this.#originals.get(raw) ?? raw;

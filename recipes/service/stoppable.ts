@@ -1,6 +1,6 @@
 // Stops servers, workers and resources, whichever convention they follow.
 
-import type { Server as HttpServer, ServerResponse } from "node:http";
+import { Server as HttpServer, type ServerResponse } from "node:http";
 import type { Http2Session } from "node:http2";
 import { Server as NetServer, type Socket } from "node:net";
 import type { Writable } from "node:stream";
@@ -66,7 +66,7 @@ export class ShutdownStep {
   /** Stops the target, and waits for its work in flight. */
   async stop(): Promise<void> {
     // Closing a server again would emit a second `close` event.
-    if (this.#target instanceof NetServer && this.#connections?.hasClosed) return;
+    if (isServer(this.#target) && this.#connections?.hasClosed) return;
     this.#connections?.closeWhenIdle();
     await this.#stop();
   }
@@ -183,10 +183,13 @@ export function secondaryServersOf(app: object | null | undefined): readonly Net
   return key === undefined ? secondaryServersOf(Object.getPrototypeOf(app)) : Reflect.get(app, key);
 }
 
+/** In Bun, an HTTP server is no `net.Server`. */
+const isServer = (value: unknown): value is NetServer => value instanceof NetServer || value instanceof HttpServer;
+
 /** Returns the Node.js server that `target` is or wraps: Fastify has `server`, and NestJS `getHttpServer()`. */
 function serverOf(target: Stoppable): NetServer | undefined {
   const app = target as { readonly server?: unknown; getHttpServer?(): unknown };
-  return [target, app.server, app.getHttpServer?.()].find((candidate) => candidate instanceof NetServer);
+  return [target, app.server, app.getHttpServer?.()].find(isServer);
 }
 
 function stopFunctionOf(target: Stoppable, position: string): () => Promise<unknown> {
@@ -196,7 +199,7 @@ function stopFunctionOf(target: Stoppable, position: string): () => Promise<unkn
       `invalid ${position}: got an Express app; pass the server that app.listen() returns`,
     );
   }
-  if (target instanceof NetServer) {
+  if (isServer(target)) {
     // The only error of `close` is that the server was already closed.
     return () => new Promise((resolve) => target.close(resolve));
   }

@@ -19,7 +19,7 @@ import {
   Metadata,
 } from "@grpc/grpc-js";
 import { onAbort } from "../internal/abort.ts";
-import { maxTimerMs } from "../internal/clock.ts";
+import { maxTimerMs, nextIoTurn } from "../internal/clock.ts";
 import { withLookupHints } from "../internal/own-address.ts";
 import { serverNameOptions } from "../internal/server-name.ts";
 import type { TlsOptions } from "../options.ts";
@@ -191,7 +191,8 @@ export function dial(
       reject(error);
       channel.close();
       socket?.destroy();
-      connecting.abort();
+      // grpc-js may still open its socket in this turn, and Node.js would not close one whose signal has aborted before.
+      nextIoTurn(() => connecting.abort());
     };
     const onFailed = (details: string): void => {
       const cause = socketError ?? parseConnectError(details);

@@ -54,6 +54,10 @@ if (kind === "express") {
   attach(app.get(QuorateService));
   if (kind === "nest with enableShutdownHooks") app.enableShutdownHooks();
   const flush = async (): Promise<void> => undefined;
-  if (kind === "nest with a listener that flushes") process.on("SIGTERM", flush).once("beforeExit", flush);
+  if (kind === "nest with a listener that flushes") {
+    const { diag, DiagConsoleLogger } = await import("@opentelemetry/api");
+    diag.setLogger(new DiagConsoleLogger());
+    process.on("SIGTERM", flush).once("beforeExit", flush);
+  }
   await app.use(middleware).listen(0, "127.0.0.1");
 }

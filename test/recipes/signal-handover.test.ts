@@ -37,7 +37,7 @@ const cases: Record<string, [body: string, exit: number | string, stdout: string
     "worker\nclosed\n",
   ],
   "a listener that stops nothing leaves the server and the resources to the service": [
-    `const quorate = await connect();
+    `const quorate = await connect({ gracePeriod: "8s" });
     process.on("SIGTERM", () => clearInterval(busy));
     quorate.addResource(() => console.log("resource"));
     await quorate.serve(listen().on("close", () => console.log("server")));
@@ -71,6 +71,63 @@ const cases: Record<string, [body: string, exit: number | string, stdout: string
     1,
     "aborted false\n",
     /failed to stop workers\[0\]/,
+  ],
+  "a signal that is raised again waits neither for a stream nor for a callback": [
+    `const quorate = await connect();
+    const server = createServer((_, response) => response.write("event"));
+    await quorate.serve(server.listen(0, "127.0.0.1"));
+    quorate.addResource(() => console.log("resource"));
+    (await fetch("http://127.0.0.1:" + server.address().port)).text();
+    process.once("SIGTERM", () => (server.close(), send()));
+    new Mutex(quorate.client, name).runExclusive(() => new Promise(() => send()));`,
+    "SIGTERM",
+    "resource\n",
+    /exits during the callback of lock/,
+  ],
+  "a standby that waits for a lock has the grace period": [
+    `await new Mutex((await connect({ signals: [] })).client, name).acquire();
+    const { client } = await connect({ gracePeriod: "2s" });
+    process.on("SIGTERM", () => clearInterval(busy));
+    send();
+    await new Mutex(client, name).acquire().catch(() => console.log("rejected"));`,
+    0,
+    "rejected\n",
+    /the process still runs/,
+  ],
+  "a callback may wait for a watch": [
+    `const { client } = await connect();
+    process.on("SIGTERM", () => (clearInterval(busy), setTimeout(() => client.kv.put(name, "event"), 200).unref()));
+    await new Mutex(client, name).runExclusive(async ({ signal, token }) => {
+      send();
+      await client.watch(name, { startRevision: token }).next();
+      console.log("aborted", signal.aborted);
+    });`,
+    0,
+    "aborted false\n",
+  ],
+  "the error of a handler is an uncaught exception": [
+    `await connect();
+    process.on("unhandledRejection", () => process.exit(9)).on("SIGTERM", () => JSON.parse("{"));
+    send();`,
+    1,
+    "",
+    /SyntaxError/,
+  ],
+  "a client that closes while it connects to a hung member lets the process exit": [
+    `const hung = (await import("node:net")).createServer((socket) => socket.on("error", () => {}).unref());
+    await once(hung.listen(0, "127.0.0.1").unref(), "listening");
+    const { client } = await connect();
+    for (let turns = 0; turns < 80; turns++) {
+      const clone = client.clone({ endpoints: "127.0.0.1:" + hung.address().port });
+      const connecting = Promise.allSettled([clone.waitForReady()]);
+      for (let turn = 0; turn < turns >> 1; turn++) await (turns % 2 ? null : new Promise(process.nextTick));
+      await clone.close();
+      await connecting;
+      await sleep(1);
+    }
+    clearInterval(busy);`,
+    0,
+    "",
   ],
   "a second signal reaches the handler at once": [
     `const quorate = await connect({ drainDelay: "5m" });

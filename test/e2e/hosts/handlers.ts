@@ -36,7 +36,7 @@ const programOf = (signal: string, listening: string, ending: string): string =>
   async function handler(name, number) {
     if (name !== signal || !number || process.exit !== exit) console.log("probe: the handler sees a difference");
     // Behind a load balancer, an application keeps serving for a while.
-    await sleep(100);
+    await sleep(100, undefined, { ref: false });
     await new Promise((resolve, reject) => server.close((error) => (error ? reject(error) : resolve())));
     ${ending}
   }

@@ -53,6 +53,13 @@ test("real programs", async (t) => {
 
   for (const [name, code, exit] of [
     ["OpenTelemetry's register", 'import "@opentelemetry/auto-instrumentations-node/register";', [0, null]],
+    [
+      "OpenTelemetry's register and terminus",
+      `import "@opentelemetry/auto-instrumentations-node/register";
+      import { createTerminus } from "@godaddy/terminus";
+      createTerminus(server, { timeout: 60_000 });`,
+      [0, null],
+    ],
     ["signal-exit", 'import { onExit } from "signal-exit"; onExit(() => {});', [0, null]],
     ["when-exit", 'import whenExit from "when-exit"; whenExit(() => {});', [null, "SIGTERM"]],
   ] as const) {

@@ -52,3 +52,21 @@ test("Bun.serve finishes its request on SIGTERM, or has it cut off before the de
     assert.match(app.stdout, /resource closed/);
   }
 });
+
+test("in Bun, a signal handler can be added once, be removed, and close its server", async (t) => {
+  const bun = join(await installPackages(["bun@1.5.0"]), "node_modules", ".bin", "bun");
+  const program = join(tempDir(t), "program.mjs");
+  writeFileSync(
+    program,
+    `const { connectService } = await import(${JSON.stringify(join(repositoryRoot, "dist", "recipes", "index.js"))});
+    const server = (await import("node:http")).createServer().listen(0, "127.0.0.1");
+    const [removed, send] = [() => process.exit(9), () => process.kill(process.pid, "SIGTERM")];
+    process.on("SIGTERM", removed).once("SIGTERM", () => server.close(() => (console.log("cleanup"), send())));
+    await (await connectService({ connection: { lazy: true } })).serve(server);
+    process.off("SIGTERM", removed);
+    setInterval(() => {}, 1000);
+    send();`,
+  );
+  await using app = launch(bun, [program], { timeoutMs: 60_000, stopSignal: "SIGKILL" });
+  assert.deepEqual([await app.closed, app.output], [[null, "SIGTERM"], "cleanup\n"]);
+});
