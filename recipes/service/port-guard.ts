@@ -28,12 +28,16 @@ export function guardPort(
   const guarded = new Set<Server>();
   /** The leases that were renewed after the start. Their process is a sidecar, whose registration must not be hidden. */
   const renewed = new Set<string>();
+  const firstExpiriesMs = new Map<string, number>();
   let checking: Promise<unknown> | undefined;
   const check = async (lease: string): Promise<void> => {
-    const elapsedMs = clock.wallMs() - startMs;
+    const sentMs = clock.nowMs();
     const ttl = await leases.timeToLive(BigInt(lease));
-    // The server rounds to seconds.
-    if (ttl !== undefined && ttl.grantedTtlMs - ttl.remainingMs + 1000 < elapsedMs) renewed.add(lease);
+    if (ttl === undefined) return;
+    // A new leader extends every lease, so only expiries of one term are comparable. The server rounds to seconds.
+    const key = `${lease} ${ttl.header.raftTerm}`;
+    if (!firstExpiriesMs.has(key)) firstExpiriesMs.set(key, clock.nowMs() + ttl.remainingMs);
+    if (sentMs + ttl.remainingMs > firstExpiriesMs.get(key)! + 1000) renewed.add(lease);
   };
   const isForPredecessor = (intent: string, { localAddress = "", localPort: port }: Socket): boolean => {
     const { service = "", address = "", to = "", since, lease = "" } = Object.fromEntries(new URLSearchParams(intent));

@@ -38,6 +38,8 @@ class SignalHandler {
   readonly #interceptors = new Map<NodeJS.Signals, SignalInterceptor>();
   /** What the last signal has started. */
   #stop: { readonly signal: NodeJS.Signals; readonly isExiting: boolean; readonly atMs: number } | undefined;
+  /** Set until a signal that a listener has raised synchronously must have arrived. */
+  #isDelivering = false;
 
   add(service: SignaledService): void {
     if (service.signals.length === 0) return;
@@ -118,6 +120,8 @@ class SignalHandler {
     unrefStandingWaits("background");
     void this.#closeWhenIdle(signal);
     const { isOnlyFlushed } = interceptor;
+    this.#isDelivering = true;
+    systemClock.nextTurn(() => systemClock.nextTurn(() => (this.#isDelivering = false)));
     // The error of a listener must be an uncaught exception, not a rejection.
     const results = await new Promise<unknown[]>((resolve) => queueMicrotask(() => resolve(interceptor.release())));
     if (!isOnlyFlushed || !results.some((result) => result instanceof Promise)) return;
@@ -140,8 +144,8 @@ class SignalHandler {
 
   async #closeAndRaise(signal: NodeJS.Signals): Promise<void> {
     const shutdowns = this.#begin(signal, { isExiting: true });
-    // A listener that has left the server open, as that of when-exit does, has only passed the signal on.
-    if (shutdowns.every((shutdown) => shutdown.serverState !== "open")) {
+    // A listener that has left the server open, or has taken no time, has only passed the signal on, as when-exit does.
+    if (shutdowns.every(({ serverState: state }) => state === "stopped" || (state === "none" && !this.#isDelivering))) {
       processGuard().applicationOwnsExit = true;
       await Promise.all(shutdowns.map((shutdown) => shutdown.abandonWork(finishedReason)));
     }

@@ -110,6 +110,13 @@ simulate("an instance that hangs is ejected after three aborts", async (simulati
   }
 });
 
+simulate("an instance that hangs is ejected although no two calls have the same route", async (simulation) => {
+  const { call, hostsOfUsers } = (await startService(simulation, 3))({});
+  for (const user of range(30))
+    await call((host) => (host === "h0" ? [300, "canceled"] : healthy(host)), user, { route: "/a".repeat(user) });
+  assert.deepEqual(new Set(await hostsOfUsers()), new Set(["h1", "h2"]));
+});
+
 simulate("ordinary cancellations eject no instance", async (simulation) => {
   const createCaller = await startService(simulation, 3);
   const after =
@@ -120,7 +127,8 @@ simulate("ordinary cancellations eject no instance", async (simulation) => {
     atOnce: (call, index) => call(index % 3 === 0 ? after(2) : healthy, index),
     everyCall: (call, index) => call(after(300), index),
     typeAhead: (call, index) => call(index % 10 === 0 ? () => [300, "success"] : after(150), index),
-    slowRoute: (call, index) => (index % 2 ? call(after(150), 0, { route: "/search" }) : call(healthy, index)),
+    slowRoute: (call, index) =>
+      index % 2 && index < 14 ? call(after(150), 0, { route: "/search" }) : call(healthy, index),
     batch: (call, index) => Promise.all(range(index === 0 ? 60 : 0).map((user) => call(after(3000), user))),
     besideSuccesses: (call) => Promise.all(range(20).map((user) => call(user === 0 ? after(1500) : healthy, user))),
     streams: (call, index) => call(after(1500), index, { isStream: true }),
@@ -144,6 +152,13 @@ for (const size of [2, 3, 6]) {
           const hosts = await hostsOfUsers();
           const fail = (user: number) =>
             call(() => [5, end], user, { isRepeatable, route: `/broken/${hasId ? user : ""}` });
+          for (const _ of range(3)) await call(() => [5, end], 0, { isRepeatable, route: "/orders/7" });
+          await call(
+            healthy,
+            hosts.findIndex((host) => host !== hosts[0]),
+            { route: "/orders/8" },
+          );
+          assert.deepEqual(await hostsOfUsers(), hosts, `${end} for one ID`);
           for (const host of new Set(hosts)) {
             await fail(hosts.indexOf(host));
             assert.deepEqual(await hostsOfUsers(), hosts, `${end} once`);

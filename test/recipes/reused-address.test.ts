@@ -187,14 +187,19 @@ eachTarget((world) => {
     });
   });
 
-  test("a registration that outlives the first minute of a server is served", async (t) => {
+  test("a lease that only new leaders extend is rejected for the first minute of a server", async (t) => {
     const { put, call } = await setUp(t, hosts.server);
     using backend = await startHttp(respond("backend"));
     const clock = new VirtualClock();
-    guardPort({ clock, lease: { timeToLive: async () => undefined } as never }, "backend", backend, undefined);
+    let raftTerm = 0n;
+    // Each check finds a new leader, which has extended the lease.
+    const timeToLive = async () => ({ remainingMs: 15_000, header: { raftTerm: ++raftTerm } });
+    guardPort({ clock, lease: { timeToLive } as never }, "backend", backend, undefined);
     await put("sidecar", 1, backend.address);
-    await clock.advance(59_999);
-    assert.equal(await call("sidecar"), "200 fallback");
+    for (const ms of [20_000, 20_000, 19_999]) {
+      await clock.advance(ms);
+      assert.equal(await call("sidecar"), "200 fallback");
+    }
     await clock.advance(1);
     assert.equal(await call("sidecar"), "200 backend");
   });

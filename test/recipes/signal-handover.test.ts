@@ -84,6 +84,13 @@ const cases: Record<string, [body: string, exit: number | string, stdout: string
     "resource\n",
     /exits during the callback of lock/,
   ],
+  "a listener that only passes the signal on lets a callback finish": [
+    `const { client } = await connect();
+    process.once("SIGTERM", () => send());
+    await new Mutex(client, name).runExclusive(({ signal }) => (send(), sleep(1500, "finished", { signal }).then(console.log)));`,
+    "SIGTERM",
+    "finished\n",
+  ],
   "a standby that waits for a lock has the grace period": [
     `await new Mutex((await connect({ signals: [] })).client, name).acquire();
     const { client } = await connect({ gracePeriod: "2s" });

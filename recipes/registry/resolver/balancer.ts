@@ -12,9 +12,11 @@ import { ZonePicker } from "./zone-picker.ts";
 const maxPushbackMs = 60_000;
 /** This many cancellations of overdue calls, without a success in between, eject an endpoint. */
 const maxAborts = 3;
-/** A call is overdue after twice its route's recent response time, within these bounds. */
+/** The same if they are overdue only in comparison with other routes, which may just be faster. */
+const maxDoubtfulAborts = 8;
+/** A call is overdue after twice the recent response time, within these bounds. */
 const overdueMs = { min: 40, max: 1000 } as const;
-/** One ID may fail on every endpoint, so a success with another ID counts only against this many errors. */
+/** One ID may fail on every endpoint, so a success with another ID counts only against errors with this many. */
 const maxPatternErrors = 3;
 /** How long an error shows that its route fails on its endpoint. */
 const errorTtlMs = 30_000;
@@ -51,7 +53,7 @@ class Calls {
   aborts = 0;
   lastAbortMs = Number.NEGATIVE_INFINITY;
   lastResponse: { readonly route: string; readonly durationMs: number } | undefined;
-  /** `count` is the number of errors in a row with the pattern of `route`. */
+  /** `count` is the number of IDs that failed in a row with the pattern of `route`. */
   lastError: { route: string; verdict: Verdict; atMs: number; count: number } | undefined;
   isExpired = false;
   pausedUntilMs = Number.NEGATIVE_INFINITY;
@@ -146,8 +148,9 @@ export class Balancer<M> {
       }
       const isError = route !== undefined && (verdict === "error" || verdict === "unavailable");
       if (isError) {
-        const earlier = calls.lastError && isAlike(calls.lastError.route, route) ? calls.lastError.count : 0;
-        calls.lastError = { route, verdict, atMs: nowMs, count: earlier + 1 };
+        const last = calls.lastError;
+        const count = last && isAlike(last.route, route) ? last.count + Number(last.route !== route) : 1;
+        calls.lastError = { route, verdict, atMs: nowMs, count };
       }
       const isExcused = isError && this.#failsEverywhere(route, nowMs);
       const isEjection = this.#outliers.end(incarnation, isExcused ? undefined : verdict, startMs, nowMs);
@@ -213,14 +216,17 @@ export class Balancer<M> {
   /** Each period of silence counts once, so calls that are canceled together are one abort. */
   #countAbort(own: Calls, route: string, startMs: number): Verdict | undefined {
     const nowMs = this.#timing.clock.nowMs();
-    const durationsMs = this.#candidates.flatMap(({ calls: { lastSuccessMs, lastResponse: last } }) =>
-      last && lastSuccessMs > own.lastAbortMs && isAlike(last.route, route) ? [last.durationMs] : [],
+    const recent = this.#candidates.flatMap(
+      ({ calls }) => (calls.lastSuccessMs > own.lastAbortMs && calls.lastResponse) || [],
     );
+    const alike = recent.filter((response) => isAlike(response.route, route));
+    const durationsMs = (alike.length > 0 ? alike : recent).map(({ durationMs }) => durationMs);
     const expectedMs = durationsMs.length > 0 ? Math.max(overdueMs.min, 2 * Math.max(...durationsMs)) : overdueMs.max;
     const silentMs = nowMs - Math.max(startMs, own.lastSuccessMs, own.lastAbortMs);
     if (silentMs < Math.min(expectedMs, overdueMs.max)) return undefined;
     own.lastAbortMs = nowMs;
-    return ++own.aborts >= maxAborts ? "failure" : undefined;
+    const isDoubtful = alike.length === 0 && silentMs < overdueMs.max;
+    return ++own.aborts >= (isDoubtful ? maxDoubtfulAborts : maxAborts) ? "failure" : undefined;
   }
 }
 
