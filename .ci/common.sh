@@ -66,7 +66,7 @@ install_and_build() {
   PATH=$(scripts/get-etcd 3.7):$PATH
   # Until the next step, dist/ has only what `npm start` builds.
   check "smoke test" scripts/smoke-test "$PWD/dist/bin/quorate.js"
-  step "build" npm run build
+  step "build" node scripts/prepare.mjs
 }
 
 # A test whose program is missing is skipped. CI installs every program, so a skip there is a check that did not run.
