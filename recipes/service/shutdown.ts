@@ -227,10 +227,10 @@ export class Shutdown {
     this.#phase = "handingOver";
     this.#startTimers();
     await this.#leave();
+    // The application may call `process.exit`, after which no lease can be revoked.
+    await this.#work.detectExit(withinPm2Limit(lastCallTimeoutMs));
     // Closing a framework runs the remaining parts in their usual order.
     if (this.stopApplication === undefined) {
-      // The application may call `process.exit`, after which no lease can be revoked.
-      await this.#work.detectExit(withinPm2Limit(lastCallTimeoutMs));
       await Promise.all([
         this.#stopWorkers(this.workers.filter((worker) => worker !== this.#server)),
         this.#stopJobs(),

@@ -111,7 +111,7 @@ class SignalHandler {
     processGuard().exit(process.exitCode);
   }
 
-  /** The signal is held back because a host closes idle connections at once, which fails the calls on their way. */
+  /** The signal is held back because a host closes idle connections at once, which fails the calls in flight. */
   async #handOver(signal: NodeJS.Signals, interceptor: SignalInterceptor): Promise<void> {
     interceptor.hold();
     const takingWork = this.#servicesOf(signal).filter((service) => !service.isScript());

@@ -53,6 +53,14 @@ export const callbackTimeoutMs = 30_000;
 
 const runningScopes = (): Set<Scope> => sharedState(globalThis, "running work", () => new Set<Scope>());
 
+/** Whether the caller is part of running work, on any client of the process. */
+export function isInsideWork(): boolean {
+  const isRunning = (scope: Scope | undefined): boolean =>
+    scope !== undefined && (scope.isRunning || isRunning(scope.parent));
+  for (const storage of workStorages()) if (isRunning(storage.getStore() as Scope | undefined)) return true;
+  return false;
+}
+
 /** Describes what an exit would cut off, on all clients of the process. */
 export const runningWork = (): readonly string[] => [...runningScopes()].map(({ label }) => label);
 

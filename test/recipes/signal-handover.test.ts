@@ -14,7 +14,7 @@ async function run(endpoint: string, body: string) {
     import { once } from "node:events";
     import { createServer } from "node:http";
     import { setTimeout as sleep } from "node:timers/promises";
-    import { connectService, Election, Mutex } from ${JSON.stringify(new URL("../../recipes/index.js", import.meta.url))};
+    import { acquireLocks, Barrier, connectService, Election, Mutex, Registry } from ${JSON.stringify(new URL("../../recipes/index.js", import.meta.url))};
     const connection = { endpoints: "${endpoint}", connectTimeout: "60s" };
     const connect = (options) => connectService({ connection, gracePeriod: "10m", session: { ttl: "600s" }, ...options });
     const listen = () => createServer((_, response) => response.end("served")).listen(0, "127.0.0.1");
@@ -90,16 +90,6 @@ const cases: Record<string, [body: string, exit: number | string, stdout: string
     await new Mutex(client, name).runExclusive(({ signal }) => (send(), sleep(1500, "finished", { signal }).then(console.log)));`,
     "SIGTERM",
     "finished\n",
-  ],
-  "a standby that waits for a lock has the grace period": [
-    `await new Mutex((await connect({ signals: [] })).client, name).acquire();
-    const { client } = await connect({ gracePeriod: "2s" });
-    process.on("SIGTERM", () => clearInterval(busy));
-    send();
-    await new Mutex(client, name).acquire().catch(() => console.log("rejected"));`,
-    0,
-    "rejected\n",
-    /the process still runs/,
   ],
   "a callback may wait for a watch": [
     `const { client } = await connect();
@@ -188,6 +178,31 @@ const cases: Record<string, [body: string, exit: number | string, stdout: string
   ],
 };
 
+/** Waits that may never end, each with whether it keeps the process alive for the grace period. */
+const waits = {
+  "new Election(client, name).lead('me', () => {}, options)": false,
+  "new Mutex(client, name).acquire(options)": true,
+  "new Barrier(client, name + '-barrier').wait(options)": true,
+  "acquireLocks([new Mutex(client, name)], options)": true,
+  "(await new Registry(client).resolve('absent')).waitForEndpoints(options)": true,
+};
+for (const [wait, hasGracePeriod] of Object.entries(waits)) {
+  for (const options of ["{}", "{ timeout: '1h' }"]) {
+    cases[`the process exits during ${wait.replace("options", options)}`] = [
+      `const other = (await connect({ signals: [] })).client;
+      await new Election(other, name).campaign("other");
+      await new Barrier(other, name + "-barrier").hold();
+      const { client } = await connect(${hasGracePeriod ? '{ gracePeriod: "2s" }' : ""});
+      process.on("SIGTERM", () => clearInterval(busy));
+      send();
+      await ${wait.replace("options", options)}.catch(() => console.log("rejected"));`,
+      0,
+      "rejected\n",
+      hasGracePeriod ? /the process still runs/ : /^$/,
+    ];
+  }
+}
+
 eachTarget(
   (world) => {
     for (const [title, [body, exit, stdout, warning = /^$/]] of Object.entries(cases)) {
@@ -205,9 +220,15 @@ test("an exit frees the locks, unless their session has declined crash detection
   await using server = await quorateTarget().start();
   await using client = await connect(server.endpoint);
   const acquire = 'await new Mutex(client, "freed").acquire();';
+  const fastify = `
+    const app = (await import("fastify")).default();
+    const { fastifyQuorate: plugin } = await import(${JSON.stringify(new URL("../../recipes/fastify/index.js", import.meta.url))});
+    await app.register(plugin, { connection, session: { ttl: "600s" } });
+    await new Mutex(app.quorate.client, "freed").acquire();`;
   for (const [ending, exit] of [
     [`${acquire} process.on("SIGTERM", () => process.exit(0)); send();`, 0],
     [`process.on("SIGTERM", async () => { ${acquire} process.exit(0); }); send();`, 0],
+    [`${fastify} process.on("SIGTERM", () => process.exit(0)); send();`, 0],
     ['await new Mutex(client, "freed").runExclusive(() => new Promise(() => send("SIGUSR2")));', "SIGUSR2"],
   ] as const) {
     await client.kv.delete({ prefix: "kept/" });

@@ -11,6 +11,7 @@ import {
 } from "../../../sdk/index.ts";
 import { createDeferred, raceAbort } from "../../../sdk/internal/abort.ts";
 import { ContextEmitter } from "../../../sdk/internal/async-context.ts";
+import { keepAliveDuring } from "../../../sdk/internal/clock.ts";
 import { ageMsOf, type Instant, instantOf } from "../../../sdk/internal/instant.ts";
 import { checkOptions } from "../../../sdk/internal/options.ts";
 import { safeEmit } from "../../../sdk/internal/safe-emit.ts";
@@ -272,7 +273,8 @@ export class Resolver<M = unknown>
     try {
       deadline?.signal.throwIfAborted();
       pick = this.pick(affinity);
-      const result = await raceAbort(call(pick.endpoint, deadline?.signal), deadline?.signal);
+      const calling = raceAbort(call(pick.endpoint, deadline?.signal), deadline?.signal);
+      const result = await (timeout === undefined ? calling : keepAliveDuring(calling));
       pick.end("success");
       return result;
     } catch (error) {
