@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Registry } from "../../recipes/index.ts";
-import type { AttemptEnd } from "../../recipes/registry/calls/connection-race.ts";
+import type { Attempt, AttemptEnd } from "../../recipes/registry/calls/connection-race.ts";
 import { ServiceCaller, type ServiceCallOptions, toCallPolicy } from "../../recipes/registry/calls/service-caller.ts";
 import type { ServiceEndpoint } from "../../recipes/registry/catalog/endpoint.ts";
 import { Balancer } from "../../recipes/registry/resolver/balancer.ts";
@@ -159,6 +159,8 @@ for (const size of [2, 3, 6]) {
             { route: "/orders/8" },
           );
           assert.deepEqual(await hostsOfUsers(), hosts, `${end} for one ID`);
+          if (end === "unavailable") for (const _ of range(20)) await fail(0);
+          assert.deepEqual(await hostsOfUsers(), hosts, `${end} for one user`);
           for (const host of new Set(hosts)) {
             await fail(hosts.indexOf(host));
             assert.deepEqual(await hostsOfUsers(), hosts, `${end} once`);
@@ -184,6 +186,31 @@ simulate("instances that alone are unavailable are ejected, even if they are a w
     }
   }
 });
+
+for (const pollMs of [12_000, 30_000]) {
+  simulate(`a route that has taken ${pollMs} ms is hedged only when it takes much longer`, async (simulation) => {
+    const registry = new Registry(await simulation.connect());
+    for (const index of range(3)) await registry.register({ service: "s", address: `h${index}:1` });
+    const caller = new ServiceCaller("s", toCallPolicy({}), (name, given) => registry.createResolver(name, given));
+    const countRequests = async (route: string, delayMs: number): Promise<number> => {
+      let requests = 0;
+      await caller.run({
+        ...{ route, isRepeatable: true, isHedgeable: true, signal: undefined, suspectAfterMs: 10_000 },
+        attempt: (_, gate) =>
+          new Promise<Attempt>((resolve) => {
+            requests += 1;
+            gate.connected(() => resolve({ end: "timeout" }));
+            void sleep(delayMs).then(() => resolve({ end: "success", hasContent: true }));
+          }),
+      });
+      return requests;
+    };
+    assert.equal(await countRequests("/poll/0", pollMs), 2);
+    for (const id of range(6)) assert.equal(await countRequests(`/poll/${id}`, id % 2 ? pollMs : 5), 1);
+    assert.equal(await countRequests("/other", pollMs), 2);
+    assert.equal(await countRequests("/poll/0", 3 * pollMs), 2);
+  });
+}
 
 simulate("an instance that fails only its writes is ejected", async (simulation) => {
   const createCaller = await startService(simulation, 3);

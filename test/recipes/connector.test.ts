@@ -33,7 +33,7 @@ eachTarget((world) => {
   async function setUp(t: TestContext, addresses: readonly string[], options: ConnectorOptions = {}) {
     const [registry, namePrefix] = [new Registry(await world.connect()), world.prefix()];
     const registrations = await registerAll(registry, `${namePrefix}billing`, ...addresses);
-    // The clock stands still, so that no ejection ends and no connection ages.
+    // The clock is paused, so that no ejection ends and no connection ages.
     const clock = new VirtualClock();
     const client = await world.connect({ clock });
     const caller = new Registry(client);
@@ -131,8 +131,11 @@ eachTarget((world) => {
       billing.address,
     ];
     const options = { tls: { ca: authority.certPem }, connectionAttemptDelay: 20, connectTimeout: Infinity };
-    const { connector } = await setUp(t, addresses, options);
-    assert.equal(await call(connector.httpsAgent, "https://billing/"), "billing");
+    const { connector, clock } = await setUp(t, addresses, options);
+    const calling = call(connector.httpsAgent, "https://billing/");
+    await waitFor("the handshake stalls", () => stalled.length === 1);
+    await clock.advance(options.connectionAttemptDelay);
+    assert.equal(await calling, "billing");
     await waitFor("the stalled connection is closed", () => stalled[0]?.destroyed === true);
   });
 

@@ -23,7 +23,6 @@ const load = createRequire(join(await installPackages(packages), "index.js"));
 const [ky, trpc, openapi, apollo] = ["ky", "@trpc/client", "openapi-fetch", "@apollo/client"].map((name) => load(name));
 
 const url = "http://billing/";
-const hang: RequestListener = () => undefined;
 const respond: RequestListener = (request, response) => {
   const body = request.url!.includes("batch") ? [{ result: { data: "ok" } }] : { data: { status: "ok" } };
   response.setHeader("content-type", "application/json").end(JSON.stringify(body));
@@ -40,7 +39,11 @@ const reads: Record<string, (fetch: ServiceFetch) => Promise<string>> = {
   tRPC: (fetch) => trpc.createTRPCClient({ links: [trpc.httpBatchLink({ url, fetch })] }).status.query(),
   "openapi-fetch": async (fetch) => (await openapi.default({ baseUrl: url, fetch }).GET("/")).data.data.status,
   "Apollo with GET": (fetch) => queryApollo({ fetch, useGETForQueries: true }),
-  "Apollo with an idempotent POST": (fetch) => queryApollo({ fetch, fetchOptions: { idempotent: true } }),
+  "Apollo with POST": (fetch) => queryApollo({ fetch }),
+  "an idempotent POST": async (fetch) => {
+    const response = await fetch(new Request(url), { method: "POST", idempotent: true });
+    return JSON.parse(await response.text()).data.status;
+  },
 };
 
 eachTarget((world) => {
@@ -61,7 +64,9 @@ eachTarget((world) => {
   // These wait for the default attempt timeout of 10 s, at the same time.
   describe("a silent instance", { concurrency: true, timeout: 60_000 }, () => {
     test("is ejected after three timeouts of ky", async (t) => {
-      const fetch = await setUp(t, hang, respond);
+      const fetch = await setUp(t, (request, response) => request.method === "GET" && response.end(), respond);
+      // Loads the list of instances, which could otherwise use up one of the timeouts.
+      await fetch(url);
       const call = (timeout: number | false) =>
         ky.default.post(url, { fetch, timeout }).then(
           () => "ok",
@@ -95,6 +100,45 @@ eachTarget((world) => {
         await waitFor("the hedge has ended", () => hedge.destroyed || hedge.writableEnded);
       });
     }
+
+    for (const status of [400, 409, 410, 429]) {
+      for (const final of [200, 204]) {
+        test(`returns the ${final} of a hedge that supersedes a long poll with ${status}`, async (t) => {
+          const responses: ServerResponse[] = [];
+          const keep: RequestListener = (_, response) => responses.push(response);
+          const polling = (await setUp(t, keep, keep))(new Request(url));
+          await waitFor("the hedge arrives", () => responses.length === 2);
+          responses[0]!.writeHead(status).end();
+          await sleep(1000);
+          responses[1]!.writeHead(final).end("event");
+          const response = await polling;
+          assert.deepEqual([response.status, await response.text()], [final, final === 200 ? "event" : ""]);
+        });
+      }
+    }
+
+    test("is the only one to receive a POST that may not be a GraphQL query", async (t) => {
+      const pending: ServerResponse[] = [];
+      const fetch = await setUp(t, (_, response) => pending.push(response), respond);
+      const headers = { accept: "application/graphql-response+json" };
+      const queries = ["mutation { pay }", "query A { a } mutation B { pay }", "subscription { a }", "", 1, undefined];
+      const bodies = [
+        ...queries.map((query) => ({ query })),
+        [{ query: "{ a }" }, { query: "mutation { pay }" }],
+        null,
+      ];
+      const inits = [
+        ...bodies.map((body) => ({ headers, body: JSON.stringify(body) })),
+        { headers, body: "{" },
+        { headers, body: '{"query":"{ a }"}', idempotent: false },
+        { body: '{"query":"{ a }"}' },
+      ];
+      const calls = inits.map(async (init) => (await fetch(new Request(url), { method: "POST", ...init })).text());
+      await waitFor("all arrive", () => pending.length === inits.length);
+      await sleep(12_000);
+      for (const response of pending) response.end("once");
+      assert.deepEqual(new Set(await Promise.all(calls)), new Set(["once"]));
+    });
 
     test("is the only one to receive a read while it serves other calls", async (t) => {
       let report: ServerResponse | undefined;

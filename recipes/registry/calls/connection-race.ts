@@ -3,7 +3,7 @@
 // is safe for any method. A short connect timeout would instead make a slow link unusable.
 // Only a hedge, which is a race of its own, sends the request a second time.
 
-import { repeat, systemClock, type Timer } from "../../../sdk/internal/clock.ts";
+import { type Clock, repeat, type Timer } from "../../../sdk/internal/clock.ts";
 import type { ServiceEndpoint } from "../catalog/endpoint.ts";
 import type { ActivePick } from "../resolver/balancer.ts";
 import type { Verdict } from "../resolver/outlier-detection.ts";
@@ -53,6 +53,8 @@ export interface Attempt extends AttemptResult {
   readonly bodyEnd?: Promise<AttemptResult> | undefined;
   /** Whether the response has the requested content, so that it may replace a request that is still pending. */
   readonly hasContent?: boolean | undefined;
+  /** Whether the response is an error that a concurrent copy of the request can cause. */
+  readonly isConflict?: boolean | undefined;
   /** Releases the response of an attempt that is retried. */
   discard?(): void;
 }
@@ -82,15 +84,18 @@ export interface Call<A extends Attempt> {
 }
 
 export interface RaceOptions {
+  readonly clock: Clock;
   /** How long a connection may be pending before the next one is started. */
   readonly delayMs: number;
   /** Picks an instance that the call has not tried, if there is one. */
   readonly pickNext: () => ActivePick | undefined;
   /** Whether a timeout would be retried on another instance. */
   readonly mayRetry: () => boolean;
-  /** Picks an instance for a second request, if the retry budget allows one. */
+  /** Picks an instance for a second request, if the first is overdue and the retry budget allows one. */
   readonly pickHedge: () => ActivePick | undefined;
   readonly onHedgeLost: () => void;
+  /** Receives the response time of each successful request. */
+  readonly onResponse: (durationMs: number) => void;
   /** Receives the time that the winner took to establish a new connection. */
   readonly onConnected: (connectMs: number) => void;
 }
@@ -115,6 +120,7 @@ export class ConnectionRace<A extends Attempt> {
   readonly result: Promise<A>;
   readonly #call: Call<A>;
   readonly #options: RaceOptions;
+  readonly #clock: Clock;
   /** In the order of their start. */
   readonly #running = new Set<Entrant>();
   #started = 0;
@@ -123,11 +129,14 @@ export class ConnectionRace<A extends Attempt> {
   /** Ends the winner's request. Set while that is pending. */
   #abandon: (() => void) | undefined;
   #hedge: ConnectionRace<A> | undefined;
+  /** Whether the hedge has replaced the first request, as with a server that allows one long poll per client. */
+  #isSuperseded = false;
   #settle!: (result: Promise<A>) => void;
 
   constructor(call: Call<A>, first: ActivePick, options: RaceOptions) {
     this.#call = call;
     this.#options = options;
+    this.#clock = options.clock;
     this.result = new Promise((resolve) => {
       this.#settle = resolve;
     });
@@ -143,7 +152,7 @@ export class ConnectionRace<A extends Attempt> {
   }
 
   async #run(pick: ActivePick): Promise<void> {
-    const entrant: Entrant = { pick, startMs: systemClock.nowMs(), cancel: undefined };
+    const entrant: Entrant = { pick, startMs: this.#clock.nowMs(), cancel: undefined };
     this.#started += 1;
     this.#running.add(entrant);
     const attempting = this.#call.attempt(pick.endpoint, {
@@ -152,7 +161,10 @@ export class ConnectionRace<A extends Attempt> {
     });
     // A rejection reaches the caller through `result`.
     const attempt = await attempting.catch(() => undefined);
-    if (attempt?.end === "success") pick.onResponse();
+    if (attempt?.end === "success") {
+      pick.onResponse();
+      this.#options.onResponse(this.#clock.nowMs() - entrant.startMs);
+    }
     if (attempt?.end === "canceled" && !this.#call.isStream) pick.onAbort();
     if (attempt !== undefined) reportVerdict(entrant, attempt);
     pick.end();
@@ -163,6 +175,9 @@ export class ConnectionRace<A extends Attempt> {
     if (!this.#decide(entrant)) return;
     this.#timer?.cancel();
     this.#abandon = undefined;
+    this.#isSuperseded =
+      attempt?.isConflict === true && this.#hedge !== undefined && this.#hedge.#abandon !== undefined;
+    if (this.#isSuperseded) return attempt?.discard?.();
     this.#settle(attempting);
     this.#hedge?.cancel();
   }
@@ -181,7 +196,7 @@ export class ConnectionRace<A extends Attempt> {
     this.#timer?.cancel();
     let steps = 0;
     this.#timer = repeat(
-      systemClock,
+      this.#clock,
       this.#options.delayMs / delaySteps,
       () => {
         if (++steps < delaySteps) return;
@@ -195,11 +210,11 @@ export class ConnectionRace<A extends Attempt> {
   #onConnected(entrant: Entrant, abandon: () => void): boolean {
     if (!this.#decide(entrant)) return false;
     this.#abandon = abandon;
-    if (entrant.cancel !== undefined) this.#options.onConnected(systemClock.nowMs() - entrant.startMs);
+    if (entrant.cancel !== undefined) this.#options.onConnected(this.#clock.nowMs() - entrant.startMs);
     entrant.cancel = undefined;
     const { suspectAfterMs } = this.#call;
     if (suspectAfterMs !== undefined)
-      this.#timer = systemClock.setTimer(suspectAfterMs, () => this.#onSilent(entrant.pick, suspectAfterMs), {
+      this.#timer = this.#clock.setTimer(suspectAfterMs, () => this.#onSilent(entrant.pick, suspectAfterMs), {
         ref: true,
       });
     return true;
@@ -212,7 +227,7 @@ export class ConnectionRace<A extends Attempt> {
       if (pick.isExpired() && this.#options.mayRetry()) this.#abandon?.();
       else if (this.#hedge === undefined && pick.silentForMs() >= suspectAfterMs) void this.#runHedge();
     };
-    this.#timer = repeat(systemClock, expiryCheckMs, check, { ref: true });
+    this.#timer = repeat(this.#clock, expiryCheckMs, check, { ref: true });
   }
 
   /** Sends the request to a second instance. The first may be a long poll, so it continues unless the second succeeds. */
@@ -225,7 +240,7 @@ export class ConnectionRace<A extends Attempt> {
     const { result } = this.#hedge;
     // A rejection reaches the caller through `result`.
     const attempt = await result.catch(() => undefined);
-    if (attempt === undefined || (attempt.hasContent && this.#abandon !== undefined)) {
+    if (attempt === undefined || this.#isSuperseded || (attempt.hasContent && this.#abandon !== undefined)) {
       this.#settle(result);
       return this.#abandon?.();
     }

@@ -10,6 +10,7 @@ import { systemRandom } from "../../../sdk/internal/random.ts";
 import { toMs } from "../../../sdk/internal.ts";
 import type { ActivePick } from "../resolver/balancer.ts";
 import { OutlierDetector } from "../resolver/outlier-detection.ts";
+import { maxRoutes, patternOf } from "../resolver/paused-routes.ts";
 import { createPicker } from "../resolver/pick.ts";
 import { type LoadBalancingOptions, loadBalancingOptionNames, readListOptions } from "../resolver/resolve-options.ts";
 import type { Resolver } from "../resolver/resolver.ts";
@@ -134,6 +135,8 @@ export class ServiceCaller {
   #tokens = maxTokens;
   /** The slowest recent connection time. */
   #connectMs = 0;
+  /** The longest response time of each slow route pattern, so that long polls and reports do not keep running twice. */
+  readonly #slowRoutesMs = new Map<string, number>();
 
   constructor(service: string, policy: CallPolicy, createResolver: ResolverFactory) {
     this.service = service;
@@ -189,21 +192,26 @@ export class ServiceCaller {
     const mayRetry = (): boolean =>
       this.#mayRetry(call, { end: "timeout" }, usedAttempts + 1) &&
       resolver.endpoints.some(({ key }) => !tried.has(key));
-    // Long polls lose their hedges all the time, so hedges use up no instance of a retry, and only half of the budget.
+    // A slow request loses its hedge without any fault, so hedges use up no instance of a retry, and only half of the budget.
     const hasSpareTokens = (): boolean => this.#tokens > maxTokens / 2;
     const onHedgeLost = (): void => this.#account("timeout", hasSpareTokens());
     for (;;) {
-      let hedged: Set<string> | undefined;
-      const pickHedge = () =>
-        call.isHedgeable && hasSpareTokens() && mayRetry() ? pickUntried((hedged ??= new Set(tried))) : undefined;
       tried.add(pick.endpoint.key);
       const startMs = clock.nowMs();
+      let hedged: Set<string> | undefined;
+      const pickHedge = (): ActivePick | undefined => {
+        const isOverdue = clock.nowMs() - startMs > 2 * (this.#slowRoutesMs.get(patternOf(route ?? "")) ?? 0);
+        if (!call.isHedgeable || !isOverdue || !hasSpareTokens() || !mayRetry()) return undefined;
+        return pickUntried((hedged ??= new Set(tried)));
+      };
       const options = {
+        clock,
         delayMs: this.#attemptDelayMs,
         pickNext: pickUntried,
         mayRetry,
         pickHedge,
         onHedgeLost,
+        onResponse: (durationMs: number) => this.#recordResponse(call, durationMs),
         onConnected,
       };
       const attempt: A = await new ConnectionRace(call, pick, options).result;
@@ -262,6 +270,14 @@ export class ServiceCaller {
     }
     this.#isLoaded = true;
     return resolver;
+  }
+
+  #recordResponse({ route = "", suspectAfterMs = Infinity }: Call<Attempt>, durationMs: number): void {
+    if (durationMs < suspectAfterMs / 2) return;
+    const routes = this.#slowRoutesMs;
+    const pattern = patternOf(route);
+    routes.set(pattern, Math.max(durationMs, routes.get(pattern) ?? 0));
+    if (routes.size > maxRoutes) routes.delete(routes.keys().next().value!);
   }
 
   #account(end: AttemptEnd, isRetry: boolean): void {

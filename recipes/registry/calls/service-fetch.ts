@@ -58,8 +58,8 @@ export interface ServiceRequestInit extends RequestInit {
   attemptTimeout?: Duration | undefined;
   /**
    * Whether the request may be executed twice. Set it for a POST with an idempotency key. Default: `true` for GET,
-   * HEAD, OPTIONS, PUT and DELETE (RFC 9110, section 9.2.2). With `true`, a POST without the header `Idempotency-Key`
-   * counts as a read, which may run on two instances at once.
+   * HEAD, OPTIONS, PUT and DELETE (RFC 9110, section 9.2.2), and for a GraphQL query. With `true`, a POST without the
+   * header `Idempotency-Key` counts as a read, which may run on two instances at once.
    */
   idempotent?: boolean | undefined;
   /** With the strategy `consistentHash`, requests with the same affinity go to the same instance. */
@@ -83,6 +83,8 @@ const safeMethods = ["GET", "HEAD", "OPTIONS"];
 const idempotentMethods = [...safeMethods, "PUT", "DELETE"];
 /** Any other status of a hedge, such as 202 or 404, may only mean that the first instance has the job or the session. */
 const contentStatuses = [200, 206, 304];
+/** How servers end a long poll when its client starts another. */
+const conflictStatuses = [400, 409, 410, 429];
 /** The limit of the Fetch Standard. */
 const maxRedirects = 20;
 
@@ -219,7 +221,7 @@ class FetchClient {
     };
     try {
       const last = await this.#callers.get(service).run<HttpAttempt>({
-        isRepeatable: (init?.idempotent ?? idempotentMethods.includes(method)) && !(body instanceof StreamedBody),
+        isRepeatable: (init?.idempotent ?? isIdempotent(outgoing)) && !(body instanceof StreamedBody),
         // Only the instance of an affinity may have the state for the response.
         isHedgeable: mayBeRead(outgoing) && init?.affinity === undefined,
         isStream: body instanceof StreamedBody,
@@ -239,6 +241,7 @@ class FetchClient {
             address: formatDestination(destination),
             end: endOf(exchange),
             hasContent: exchange.failure === undefined && contentStatuses.includes(exchange.message.statusCode!),
+            isConflict: exchange.failure === undefined && conflictStatuses.includes(exchange.message.statusCode!),
             pushback: exchange.failure === undefined ? pushbackOf(exchange) : undefined,
             bodyEnd: exchange.failure === undefined ? bodyEndOf(exchange).then((end) => ({ end })) : undefined,
             discard: () => exchange.failure ?? discard(exchange.message),
@@ -264,6 +267,19 @@ class FetchClient {
       publish({ status: undefined, error });
       throw error;
     }
+  }
+}
+
+/** GraphQL clients send queries as POST. Only a mutation may have side effects (GraphQL specification). */
+function isIdempotent({ method, headers, body }: OutgoingRequest): boolean {
+  if (method !== "POST") return idempotentMethods.includes(method);
+  if (!headers["accept"]?.includes("application/graphql-response+json") || !Buffer.isBuffer(body)) return false;
+  try {
+    const { query } = JSON.parse(body.toString());
+    return typeof query === "string" && query.includes("{") && !/\b(mutation|subscription)\b/.test(query);
+  } catch {
+    // A body that is no JSON object, such as a file upload, may be a write.
+    return false;
   }
 }
 

@@ -54,7 +54,7 @@ class Calls {
   lastAbortMs = Number.NEGATIVE_INFINITY;
   lastResponse: { readonly route: string; readonly durationMs: number } | undefined;
   /** `count` is the number of IDs that failed in a row with the pattern of `route`. */
-  lastError: { route: string; verdict: Verdict; atMs: number; count: number } | undefined;
+  lastError: { route: string; affinity: string | undefined; verdict: Verdict; atMs: number; count: number } | undefined;
   isExpired = false;
   pausedUntilMs = Number.NEGATIVE_INFINITY;
   isUnreachable = false;
@@ -147,12 +147,15 @@ export class Balancer<M> {
         this.#pausedRoutes.onSuccess(pausedUntilMs);
       }
       const isError = route !== undefined && (verdict === "error" || verdict === "unavailable");
+      // A sticky user always reaches this instance, so a repeated error does not show that another would do better.
+      const isStickyRepeat =
+        affinity !== undefined && verdict === "unavailable" && calls.lastError?.affinity === affinity;
       if (isError) {
         const last = calls.lastError;
         const count = last && isAlike(last.route, route) ? last.count + Number(last.route !== route) : 1;
-        calls.lastError = { route, verdict, atMs: nowMs, count };
+        calls.lastError = { route, affinity, verdict, atMs: nowMs, count };
       }
-      const isExcused = isError && this.#failsEverywhere(route, nowMs);
+      const isExcused = isError && (isStickyRepeat || this.#failsEverywhere(route, nowMs));
       const isEjection = this.#outliers.end(incarnation, isExcused ? undefined : verdict, startMs, nowMs);
       if (pushback !== undefined) {
         const untilMs = nowMs + Math.min(pushback.delayMs, maxPushbackMs);

@@ -6,7 +6,7 @@
  * With this many patterns, the whole service is.
  */
 const maxRoutesInARow = 5;
-const maxRoutes = 256;
+export const maxRoutes = 256;
 
 /** Takes each segment with a digit for an ID, so that `/orders/1` and `/orders/2` have the same pattern. */
 export const patternOf = (route: string): string =>

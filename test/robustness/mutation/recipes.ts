@@ -716,6 +716,14 @@ export const recipeMutants: readonly RecipeMutant[] = [
     killedBy: ["fetch", "a POST that may have been sent is never retried"],
   },
   {
+    name: "recipes/graphql-mutation-is-repeated",
+    description: "A GraphQL mutation counts as a query, and runs twice.",
+    file: "recipes/registry/calls/service-fetch.ts",
+    line: "(mutation|subscription)",
+    broken: "(subscription)",
+    killedBy: ["fetch-clients", "is the only one to receive a POST that may not be a GraphQL query"],
+  },
+  {
     name: "recipes/write-is-hedged",
     description: "A slow PUT or DELETE runs on two instances at once.",
     file: "recipes/registry/calls/service-fetch.ts",
