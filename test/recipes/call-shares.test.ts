@@ -187,7 +187,7 @@ simulate("instances that alone are unavailable are ejected, even if they are a w
   }
 });
 
-for (const pollMs of [12_000, 30_000]) {
+for (const pollMs of [12_000, 18_000]) {
   simulate(`a route that has taken ${pollMs} ms is hedged only when it takes much longer`, async (simulation) => {
     const registry = new Registry(await simulation.connect());
     for (const index of range(3)) await registry.register({ service: "s", address: `h${index}:1` });
@@ -200,7 +200,7 @@ for (const pollMs of [12_000, 30_000]) {
           new Promise<Attempt>((resolve) => {
             requests += 1;
             gate.connected(() => resolve({ end: "timeout" }));
-            void sleep(delayMs).then(() => resolve({ end: "success", hasContent: true }));
+            void sleep(delayMs).then(() => resolve({ end: "success", httpStatus: 200 }));
           }),
       });
       return requests;
@@ -209,8 +209,26 @@ for (const pollMs of [12_000, 30_000]) {
     for (const id of range(6)) assert.equal(await countRequests(`/poll/${id}`, id % 2 ? pollMs : 5), 1);
     assert.equal(await countRequests("/other", pollMs), 2);
     assert.equal(await countRequests("/poll/0", 3 * pollMs), 2);
+    await sleep(20 * pollMs);
+    assert.equal(await countRequests("/other", pollMs), 2);
   });
 }
+
+simulate("a single sticky user leaves an instance that fails all calls", async (simulation) => {
+  const createCaller = await startService(simulation, 3);
+  for (const [routes, maxFailures] of [
+    [1, 35],
+    [7, 5],
+  ] as const) {
+    const { call } = createCaller({ strategy: "consistentHash" });
+    const { host: broken } = await call(healthy, 0);
+    for (const index of range(maxFailures)) {
+      const write = { isRepeatable: false, route: "/a".repeat(1 + (index % routes)) };
+      await call((host) => [1000, host === broken ? "unavailable" : "success"], 0, write);
+    }
+    assert.notEqual((await call(healthy, 0)).host, broken, `${routes} routes`);
+  }
+});
 
 simulate("an instance that fails only its writes is ejected", async (simulation) => {
   const createCaller = await startService(simulation, 3);

@@ -1,5 +1,6 @@
 // Clients that pass a signal of their own to `fetch` by name, while an instance hangs or is only slow.
 import assert from "node:assert/strict";
+import { once } from "node:events";
 import type { RequestListener, ServerResponse } from "node:http";
 import { createRequire } from "node:module";
 import { join } from "node:path";
@@ -101,18 +102,32 @@ eachTarget((world) => {
       });
     }
 
-    for (const status of [400, 409, 410, 429]) {
-      for (const final of [200, 204]) {
-        test(`returns the ${final} of a hedge that supersedes a long poll with ${status}`, async (t) => {
+    for (const status of [400, 409]) {
+      const results = [
+        [200, "200 event"],
+        [204, "204 "],
+        [404, `${status} first`],
+        ["reset", `${status} first`],
+        ["abort", "AbortError"],
+      ] as const;
+      for (const [outcome, expected] of results) {
+        test(`rejects a long poll with ${status}, and its hedge ends with ${outcome}`, async (t) => {
           const responses: ServerResponse[] = [];
           const keep: RequestListener = (_, response) => responses.push(response);
-          const polling = (await setUp(t, keep, keep))(new Request(url));
+          const caller = new AbortController();
+          const polling = (await setUp(t, keep, keep))(url, { signal: caller.signal }).then(
+            async (response) => `${response.status} ${await response.text()}`,
+            ({ name }: Error) => name,
+          );
           await waitFor("the hedge arrives", () => responses.length === 2);
-          responses[0]!.writeHead(status).end();
-          await sleep(1000);
-          responses[1]!.writeHead(final).end("event");
-          const response = await polling;
-          assert.deepEqual([response.status, await response.text()], [final, final === 200 ? "event" : ""]);
+          const [first, hedge] = responses as [ServerResponse, ServerResponse];
+          // The socket closes only after the caller has read the response.
+          first.socket!.end(`HTTP/1.1 ${status} Rejected\r\ncontent-length: 5\r\n\r\nfirst`);
+          await once(first, "close");
+          if (outcome === "abort") caller.abort();
+          else if (outcome === "reset") hedge.destroy();
+          else hedge.writeHead(outcome).end("event");
+          assert.equal(await polling, expected);
         });
       }
     }

@@ -8,7 +8,7 @@ import { runDetached } from "../../../sdk/internal/async-context.ts";
 import { sharedState } from "../../../sdk/internal/copies.ts";
 import { reasonOf } from "../../errors.ts";
 import { publishJobEvent } from "../../internal/run-monitor.ts";
-import { anySignal, isRetryable, WaitDeadline } from "../../internal/waiting.ts";
+import { isRetryable, WaitDeadline } from "../../internal/waiting.ts";
 import type { QueueContext } from "./context.ts";
 import { readAbandoned } from "./isolation.ts";
 import { dueImmediately, type QueueLayout } from "./layout.ts";
@@ -91,19 +91,14 @@ export class BacklogMonitor {
   async check(signal?: AbortSignal): Promise<void> {
     const { client, name, layout } = this.#context;
     this.#checkedAtMs = client.clock.nowMs();
-    using limit = anySignal(signal);
-    // Unlike a deadline's own timer, this one does not keep the process alive.
-    const timer = client.clock.setTimer(checkIntervalMs / 2, () => limit.abort());
-    using deadline = new WaitDeadline(client, `queue ${name}`, { signal: limit.signal });
+    using deadline = new WaitDeadline(client, `queue ${name}`, { signal, timeout: checkIntervalMs / 2 });
     try {
       const waiting = await readWaitingItems(client, await layout.get("read", deadline), deadline.signal);
       this.#report(this.#longestWaitMs(waiting));
     } catch (error) {
       // The calls of the queue report an outage, and the next check follows soon.
-      if (limit.signal.aborted || isRetryable(error) || error instanceof ClosedError) return;
+      if (deadline.isOver || isRetryable(error) || error instanceof ClosedError) return;
       this.#context.warn(`failed to check the backlog of queue ${name}: ${reasonOf(error)}`, error);
-    } finally {
-      timer.cancel();
     }
   }
 

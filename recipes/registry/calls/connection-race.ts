@@ -51,10 +51,8 @@ export interface AttemptResult {
 export interface Attempt extends AttemptResult {
   /** How the rest of a response ends that has begun successfully. It decides the verdict, but causes no retry. */
   readonly bodyEnd?: Promise<AttemptResult> | undefined;
-  /** Whether the response has the requested content, so that it may replace a request that is still pending. */
-  readonly hasContent?: boolean | undefined;
-  /** Whether the response is an error that a concurrent copy of the request can cause. */
-  readonly isConflict?: boolean | undefined;
+  /** The status of an HTTP response, which decides between a request and its hedge. */
+  readonly httpStatus?: number | undefined;
   /** Releases the response of an attempt that is retried. */
   discard?(): void;
 }
@@ -102,6 +100,10 @@ export interface RaceOptions {
 
 const maxConnections = 8;
 const expiryCheckMs = 250;
+/** Any other status of a hedge, such as 202 or 404, may only mean that the first instance has the job or the session. */
+const contentStatuses = [200, 206, 304];
+/** How servers end a long poll when its client starts another. */
+const conflictStatuses = [400, 409, 410, 429];
 /**
  * The delay is counted in this many timer steps. A handshake needs several event loop iterations, so one timer would
  * fire first in a busy process and blame a healthy instance.
@@ -129,7 +131,8 @@ export class ConnectionRace<A extends Attempt> {
   /** Ends the winner's request. Set while that is pending. */
   #abandon: (() => void) | undefined;
   #hedge: ConnectionRace<A> | undefined;
-  /** Whether the hedge has replaced the first request, as with a server that allows one long poll per client. */
+  #hedging: Promise<void> | undefined;
+  /** Whether the first request has ended with an error that its hedge may have caused. */
   #isSuperseded = false;
   #settle!: (result: Promise<A>) => void;
 
@@ -174,10 +177,12 @@ export class ConnectionRace<A extends Attempt> {
     }
     if (!this.#decide(entrant)) return;
     this.#timer?.cancel();
+    if (this.#hedge !== undefined && conflictStatuses.includes(attempt?.httpStatus ?? 0)) {
+      this.#isSuperseded = true;
+      this.#abandon = () => attempt?.discard?.();
+      await this.#hedging;
+    }
     this.#abandon = undefined;
-    this.#isSuperseded =
-      attempt?.isConflict === true && this.#hedge !== undefined && this.#hedge.#abandon !== undefined;
-    if (this.#isSuperseded) return attempt?.discard?.();
     this.#settle(attempting);
     this.#hedge?.cancel();
   }
@@ -225,7 +230,7 @@ export class ConnectionRace<A extends Attempt> {
     pick.suspect();
     const check = (): void => {
       if (pick.isExpired() && this.#options.mayRetry()) this.#abandon?.();
-      else if (this.#hedge === undefined && pick.silentForMs() >= suspectAfterMs) void this.#runHedge();
+      else if (this.#hedge === undefined && pick.silentForMs() >= suspectAfterMs) this.#hedging = this.#runHedge();
     };
     this.#timer = repeat(this.#clock, expiryCheckMs, check, { ref: true });
   }
@@ -240,13 +245,19 @@ export class ConnectionRace<A extends Attempt> {
     const { result } = this.#hedge;
     // A rejection reaches the caller through `result`.
     const attempt = await result.catch(() => undefined);
-    if (attempt === undefined || this.#isSuperseded || (attempt.hasContent && this.#abandon !== undefined)) {
+    if (attempt === undefined || (this.#abandon !== undefined && this.#isPreferred(attempt))) {
       this.#settle(result);
       return this.#abandon?.();
     }
     attempt.discard?.();
     if (isUnconnected(attempt.end)) this.#hedge = undefined;
     else onHedgeLost();
+  }
+
+  /** Whether a hedge's result replaces that of the first request. A poll may also end without content, or by an abort. */
+  #isPreferred({ httpStatus = 0 }: A): boolean {
+    if (this.#isSuperseded && (httpStatus === 204 || this.#call.signal?.aborted)) return true;
+    return contentStatuses.includes(httpStatus);
   }
 
   /** Makes `entrant` the winner unless there is one, and returns whether it is. */

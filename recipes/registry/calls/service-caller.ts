@@ -10,11 +10,11 @@ import { systemRandom } from "../../../sdk/internal/random.ts";
 import { toMs } from "../../../sdk/internal.ts";
 import type { ActivePick } from "../resolver/balancer.ts";
 import { OutlierDetector } from "../resolver/outlier-detection.ts";
-import { maxRoutes, patternOf } from "../resolver/paused-routes.ts";
 import { createPicker } from "../resolver/pick.ts";
 import { type LoadBalancingOptions, loadBalancingOptionNames, readListOptions } from "../resolver/resolve-options.ts";
 import type { Resolver } from "../resolver/resolver.ts";
 import { type Attempt, type AttemptEnd, type Call, ConnectionRace, isUnconnected } from "./connection-race.ts";
+import { SlowRoutes } from "./slow-routes.ts";
 
 /** Options shared by {@link Registry.createFetch} and {@link Registry.createGrpcChannel}. */
 export interface ServiceCallOptions extends LoadBalancingOptions {
@@ -135,8 +135,7 @@ export class ServiceCaller {
   #tokens = maxTokens;
   /** The slowest recent connection time. */
   #connectMs = 0;
-  /** The longest response time of each slow route pattern, so that long polls and reports do not keep running twice. */
-  readonly #slowRoutesMs = new Map<string, number>();
+  readonly #slowRoutes = new SlowRoutes();
 
   constructor(service: string, policy: CallPolicy, createResolver: ResolverFactory) {
     this.service = service;
@@ -195,12 +194,16 @@ export class ServiceCaller {
     // A slow request loses its hedge without any fault, so hedges use up no instance of a retry, and only half of the budget.
     const hasSpareTokens = (): boolean => this.#tokens > maxTokens / 2;
     const onHedgeLost = (): void => this.#account("timeout", hasSpareTokens());
+    const onResponse = (durationMs: number): void => {
+      const isSlow = 2 * durationMs > (call.suspectAfterMs ?? Infinity);
+      if (isSlow && call.isRepeatable) this.#slowRoutes.record(route, durationMs, clock.nowMs());
+    };
     for (;;) {
       tried.add(pick.endpoint.key);
       const startMs = clock.nowMs();
       let hedged: Set<string> | undefined;
       const pickHedge = (): ActivePick | undefined => {
-        const isOverdue = clock.nowMs() - startMs > 2 * (this.#slowRoutesMs.get(patternOf(route ?? "")) ?? 0);
+        const isOverdue = clock.nowMs() - startMs > 2 * this.#slowRoutes.longestMs(route, startMs);
         if (!call.isHedgeable || !isOverdue || !hasSpareTokens() || !mayRetry()) return undefined;
         return pickUntried((hedged ??= new Set(tried)));
       };
@@ -211,7 +214,7 @@ export class ServiceCaller {
         mayRetry,
         pickHedge,
         onHedgeLost,
-        onResponse: (durationMs: number) => this.#recordResponse(call, durationMs),
+        onResponse,
         onConnected,
       };
       const attempt: A = await new ConnectionRace(call, pick, options).result;
@@ -270,14 +273,6 @@ export class ServiceCaller {
     }
     this.#isLoaded = true;
     return resolver;
-  }
-
-  #recordResponse({ route = "", suspectAfterMs = Infinity }: Call<Attempt>, durationMs: number): void {
-    if (durationMs < suspectAfterMs / 2) return;
-    const routes = this.#slowRoutesMs;
-    const pattern = patternOf(route);
-    routes.set(pattern, Math.max(durationMs, routes.get(pattern) ?? 0));
-    if (routes.size > maxRoutes) routes.delete(routes.keys().next().value!);
   }
 
   #account(end: AttemptEnd, isRetry: boolean): void {

@@ -81,10 +81,6 @@ export interface ServiceFetch extends AsyncDisposable {
 
 const safeMethods = ["GET", "HEAD", "OPTIONS"];
 const idempotentMethods = [...safeMethods, "PUT", "DELETE"];
-/** Any other status of a hedge, such as 202 or 404, may only mean that the first instance has the job or the session. */
-const contentStatuses = [200, 206, 304];
-/** How servers end a long poll when its client starts another. */
-const conflictStatuses = [400, 409, 410, 429];
 /** The limit of the Fetch Standard. */
 const maxRedirects = 20;
 
@@ -240,8 +236,7 @@ class FetchClient {
             number,
             address: formatDestination(destination),
             end: endOf(exchange),
-            hasContent: exchange.failure === undefined && contentStatuses.includes(exchange.message.statusCode!),
-            isConflict: exchange.failure === undefined && conflictStatuses.includes(exchange.message.statusCode!),
+            httpStatus: exchange.failure === undefined ? exchange.message.statusCode : undefined,
             pushback: exchange.failure === undefined ? pushbackOf(exchange) : undefined,
             bodyEnd: exchange.failure === undefined ? bodyEndOf(exchange).then((end) => ({ end })) : undefined,
             discard: () => exchange.failure ?? discard(exchange.message),

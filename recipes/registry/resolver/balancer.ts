@@ -46,6 +46,13 @@ interface BalancerOptions {
   readonly ejection?: EjectionOptions | undefined;
 }
 
+interface RouteError {
+  readonly route: string;
+  readonly affinity: string | undefined;
+  readonly verdict: Verdict;
+  readonly atMs: number;
+}
+
 /** The state of an endpoint's calls. It survives updates of the same incarnation. */
 class Calls {
   pending = 0;
@@ -54,7 +61,7 @@ class Calls {
   lastAbortMs = Number.NEGATIVE_INFINITY;
   lastResponse: { readonly route: string; readonly durationMs: number } | undefined;
   /** `count` is the number of IDs that failed in a row with the pattern of `route`. */
-  lastError: { route: string; affinity: string | undefined; verdict: Verdict; atMs: number; count: number } | undefined;
+  lastError: (RouteError & { readonly count: number }) | undefined;
   isExpired = false;
   pausedUntilMs = Number.NEGATIVE_INFINITY;
   isUnreachable = false;
@@ -147,15 +154,7 @@ export class Balancer<M> {
         this.#pausedRoutes.onSuccess(pausedUntilMs);
       }
       const isError = route !== undefined && (verdict === "error" || verdict === "unavailable");
-      // A sticky user always reaches this instance, so a repeated error does not show that another would do better.
-      const isStickyRepeat =
-        affinity !== undefined && verdict === "unavailable" && calls.lastError?.affinity === affinity;
-      if (isError) {
-        const last = calls.lastError;
-        const count = last && isAlike(last.route, route) ? last.count + Number(last.route !== route) : 1;
-        calls.lastError = { route, affinity, verdict, atMs: nowMs, count };
-      }
-      const isExcused = isError && (isStickyRepeat || this.#failsEverywhere(route, nowMs));
+      const isExcused = isError && this.#recordError(calls, { route, affinity, verdict, atMs: nowMs });
       const isEjection = this.#outliers.end(incarnation, isExcused ? undefined : verdict, startMs, nowMs);
       if (pushback !== undefined) {
         const untilMs = nowMs + Math.min(pushback.delayMs, maxPushbackMs);
@@ -191,7 +190,14 @@ export class Balancer<M> {
     };
   }
 
-  #failsEverywhere(route: string, nowMs: number): boolean {
+  /** Returns whether the route, and not the endpoint, may be at fault. */
+  #recordError(own: Calls, error: RouteError): boolean {
+    const { route, affinity, verdict, atMs: nowMs } = error;
+    const last = own.lastError && isAlike(own.lastError.route, route) ? own.lastError : undefined;
+    own.lastError = { ...error, count: last ? last.count + Number(last.route !== route) : 1 };
+    // A sticky user always reaches this endpoint, so a repeated error does not show that another would do better.
+    const isStickyRepeat = verdict === "unavailable" && affinity !== undefined && last?.affinity === affinity;
+    if (isStickyRepeat && nowMs - own.lastSuccessMs < errorTtlMs) return true;
     return this.#candidates.every(
       ({ calls: { lastError } }) =>
         lastError !== undefined && nowMs - lastError.atMs < errorTtlMs && isAlike(lastError.route, route),
