@@ -53,11 +53,16 @@ export const callbackTimeoutMs = 30_000;
 
 const runningScopes = (): Set<Scope> => sharedState(globalThis, "running work", () => new Set<Scope>());
 
+function findRunningScope(storage: AsyncLocalStorage<unknown>, matches: (scope: Scope) => boolean): Scope | undefined {
+  for (let scope = storage.getStore() as Scope | undefined; scope !== undefined; scope = scope.parent) {
+    if (scope.isRunning && matches(scope)) return scope;
+  }
+  return undefined;
+}
+
 /** Whether the caller is part of running work, on any client of the process. */
 export function isInsideWork(): boolean {
-  const isRunning = (scope: Scope | undefined): boolean =>
-    scope !== undefined && (scope.isRunning || isRunning(scope.parent));
-  for (const storage of workStorages()) if (isRunning(storage.getStore() as Scope | undefined)) return true;
+  for (const storage of workStorages()) if (findRunningScope(storage, () => true)) return true;
   return false;
 }
 
@@ -100,10 +105,7 @@ export class WorkGroup {
 
   /** Returns the innermost running scope of the caller that matches. */
   enclosingScope(matches: (scope: Scope) => boolean): Scope | undefined {
-    for (let scope = this.#scope.getStore(); scope !== undefined; scope = scope.parent) {
-      if (scope.isRunning && matches(scope)) return scope;
-    }
-    return undefined;
+    return findRunningScope(this.#scope, matches);
   }
 
   async enter<T>(fields: Omit<Scope, "parent" | "isRunning">, body: () => Promise<T> | T): Promise<T> {
