@@ -102,7 +102,7 @@ eachTarget((world) => {
       });
     }
 
-    for (const status of [400, 409]) {
+    for (const status of [400, 409, 410, 429]) {
       const results = [
         [200, "200 event"],
         [204, "204 "],

@@ -102,7 +102,7 @@ const maxConnections = 8;
 const expiryCheckMs = 250;
 /** Any other status of a hedge, such as 202 or 404, may only mean that the first instance has the job or the session. */
 const contentStatuses = [200, 206, 304];
-/** How servers end a long poll when its client starts another. */
+/** The statuses with which servers reject a long poll when its client starts another. */
 const conflictStatuses = [400, 409, 410, 429];
 /**
  * The delay is counted in this many timer steps. A handshake needs several event loop iterations, so one timer would
@@ -128,7 +128,7 @@ export class ConnectionRace<A extends Attempt> {
   #started = 0;
   #winner: Entrant | undefined;
   #timer: Timer | undefined;
-  /** Ends the winner's request. Set while that is pending. */
+  /** Cancels the winner's request or discards its response. Set while a hedge can still replace it. */
   #abandon: (() => void) | undefined;
   #hedge: ConnectionRace<A> | undefined;
   #hedging: Promise<void> | undefined;

@@ -191,7 +191,7 @@ export class ServiceCaller {
     const mayRetry = (): boolean =>
       this.#mayRetry(call, { end: "timeout" }, usedAttempts + 1) &&
       resolver.endpoints.some(({ key }) => !tried.has(key));
-    // A slow request loses its hedge without any fault, so hedges use up no instance of a retry, and only half of the budget.
+    // Healthy but slow requests are hedged too, so hedges leave every instance and half of the budget to retries.
     const hasSpareTokens = (): boolean => this.#tokens > maxTokens / 2;
     const onHedgeLost = (): void => this.#account("timeout", hasSpareTokens());
     const onResponse = (durationMs: number): void => {

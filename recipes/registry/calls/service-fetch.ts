@@ -273,7 +273,7 @@ function isIdempotent({ method, headers, body }: OutgoingRequest): boolean {
     const { query } = JSON.parse(body.toString());
     return typeof query === "string" && query.includes("{") && !/\b(mutation|subscription)\b/.test(query);
   } catch {
-    // A body that is no JSON object, such as a file upload, may be a write.
+    // If the body cannot be parsed as a JSON object, as with a file upload, the request may be a write.
     return false;
   }
 }

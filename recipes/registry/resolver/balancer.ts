@@ -12,11 +12,11 @@ import { ZonePicker } from "./zone-picker.ts";
 const maxPushbackMs = 60_000;
 /** This many cancellations of overdue calls, without a success in between, eject an endpoint. */
 const maxAborts = 3;
-/** The same if they are overdue only in comparison with other routes, which may just be faster. */
+/** The threshold for calls that are overdue only in comparison with other routes, which may just be faster. */
 const maxDoubtfulAborts = 8;
 /** A call is overdue after twice the recent response time, within these bounds. */
 const overdueMs = { min: 40, max: 1000 } as const;
-/** One ID may fail on every endpoint, so a success with another ID counts only against errors with this many. */
+/** One ID may fail on every endpoint, so a success with another ID ejects an endpoint only after this many IDs failed there. */
 const maxPatternErrors = 3;
 /** How long an error shows that its route fails on its endpoint. */
 const errorTtlMs = 30_000;
