@@ -46,7 +46,7 @@ export { type AddOptions, Queue, type QueueOptions } from "./experimental/queue/
 export { ConfigReleases } from "./experimental/releases/config-releases.ts";
 export { listConfigs } from "./experimental/releases/list-configs.ts";
 export { generateEncryptionKey } from "./experimental/releases/release-secrets.ts";
-export { type ReleaseSourceOptions, releaseSource } from "./experimental/releases/release-source.ts";
+export { type ReleaseSourceOptions, releaseSource, releaseVersions } from "./experimental/releases/release-source.ts";
 export type {
   CanarySelector,
   ConfigReleasesOptions,

@@ -2,6 +2,7 @@
 export { requirePath } from "./config/check-paths.ts";
 export { parsePath, pathText } from "./config/config-path.ts";
 export { decodeText, parseConfigDocument, parseSetting } from "./config/config-value.ts";
+export { loadConfigWithBackoff } from "./config/load-config.ts";
 export type { RequestDiagnostics } from "./diagnostics.ts";
 export { ProbeAllowList } from "./experimental/persistent/allow-list.ts";
 export { findQuotedPath } from "./experimental/releases/release-edits.ts";

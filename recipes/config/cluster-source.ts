@@ -1,8 +1,8 @@
 // The source that reads plain keys.
 
 import { bytesCodec, type Client, InvalidArgumentError, op, type WatchBatch } from "../../sdk/index.ts";
+import { sleep } from "../../sdk/internal/clock.ts";
 import { checkOptions } from "../../sdk/internal/options.ts";
-import { yieldIfBusy } from "../../sdk/internal/time-slice.ts";
 import { RangeMirror } from "../../sdk/internal.ts";
 import { reasonOf } from "../errors.ts";
 import { checkClient } from "../internal/check-client.ts";
@@ -57,24 +57,18 @@ export function clusterSource(
     name: "key" in keys ? `cluster ${keys.key}` : `cluster ${keys.prefix}*`,
     clusterId: () => client.clusterId,
     lastError: () => connectionError(client),
-    watch: ({ onState, ...listener }) =>
-      new ClusterFeed([location], { ...listener, onStates: ([state]) => onState(state!) }),
+    watch: (listener) => new ClusterFeed([location], listener),
     location,
     namespace: client.namespace,
   };
   return asConfigSource(source);
 }
 
-interface GroupListener extends Omit<FollowOptions, "onState"> {
-  /** Called with one state for each source of the group. */
-  readonly onStates: (states: readonly ConfigSourceState[]) => Promise<void>;
-}
-
 /** Live sources whose states are delivered together. */
 export interface SourceGroup {
   /** Positions in the list of sources. */
   readonly indexes: readonly number[];
-  readonly watch: (listener: GroupListener) => LiveFeed;
+  readonly watch: (listener: FollowOptions) => LiveFeed;
 }
 
 /** Groups the plain-key sources by client. Every other live source is a group of its own. */
@@ -85,9 +79,7 @@ export function groupSources(sources: readonly SourceImplementation[]): readonly
     if (source.kind !== "live") continue;
     const { location } = source;
     if (location === undefined) {
-      const watch = ({ onStates, ...listener }: GroupListener): LiveFeed =>
-        source.watch({ ...listener, onState: (state) => onStates([state]) });
-      groups.push({ indexes: [index], watch });
+      groups.push({ indexes: [index], watch: source.watch });
       continue;
     }
     const members = byClient.get(location.client) ?? { indexes: [], locations: [] };
@@ -102,36 +94,51 @@ export function groupSources(sources: readonly SourceImplementation[]): readonly
 }
 
 /**
- * Watches ranges of one client. A single range is rebuilt from its events, with one state per revision. The watches of
- * several ranges are not ordered with respect to each other, so their events only trigger a read of all ranges at one
- * revision.
+ * Each state costs work in proportion to all keys. A pause in the same proportion after each state bounds the work per
+ * second, so an import that writes one key at a time is linear.
+ */
+const pauseMsPer100Keys = 25;
+const maxPauseMs = 2000;
+
+type Values = ReadonlyMap<string, Uint8Array>;
+
+/** A location, as its own watch has seen it. */
+interface WatchedRange extends ClusterLocation {
+  readonly mirror: RangeMirror<Uint8Array, Uint8Array>;
+  /** The number of keys in the last revision that had any. */
+  lastKeyCount: number;
+}
+
+/**
+ * Watches ranges of one client. A single range is rebuilt from its events. The watches of several ranges are not ordered
+ * with respect to each other, so their events trigger a read of all ranges at one revision.
  */
 class ClusterFeed implements LiveFeed {
-  readonly #locations: readonly ClusterLocation[];
-  readonly #onStates: GroupListener["onStates"];
-  readonly #values = new RangeMirror<Uint8Array, Uint8Array>(({ value }) => value);
+  readonly #client: Client;
+  readonly #ranges: readonly WatchedRange[];
+  readonly #onUpdate: FollowOptions["onUpdate"];
   readonly #watches: readonly ListWatch<Uint8Array>[];
   readonly #closing = new AbortController();
-  readonly #startMs: number;
   #reading: Promise<unknown> = Promise.resolve();
-  /** Revision of the last delivered states. */
-  #revision: bigint | undefined;
-  /** The number of keys of each location in the last delivered states. */
-  #keyCounts: readonly number[] = [];
+  /** Revision of the last update. */
+  #revision = 0n;
+  #pausedUntilMs = Number.NEGATIVE_INFINITY;
 
-  constructor(locations: readonly ClusterLocation[], { onStates, ...listener }: GroupListener) {
-    this.#locations = locations;
-    this.#onStates = onStates;
-    this.#startMs = locations[0]!.client.clock.nowMs();
-    const onBatch = (batch: WatchBatch<Uint8Array>) =>
-      locations.length === 1 ? this.#apply(batch) : this.#read(batch);
-    this.#watches = locations.map(
-      ({ client, range }) => new ListWatch(client, { range, codec: bytesCodec, onBatch, ...listener }),
-    );
+  constructor(locations: readonly ClusterLocation[], { onUpdate, ...listener }: FollowOptions) {
+    this.#client = locations[0]!.client;
+    this.#onUpdate = onUpdate;
+    this.#ranges = locations.map((location) => ({
+      ...location,
+      mirror: new RangeMirror(({ value }) => value),
+      lastKeyCount: 0,
+    }));
+    this.#watches = this.#ranges.map((watched) => {
+      const onBatch = (batch: WatchBatch<Uint8Array>) => this.#onBatch(watched, batch);
+      return new ListWatch(this.#client, { range: watched.range, codec: bytesCodec, onBatch, ...listener });
+    });
   }
 
   staleForMs(): number {
-    if (this.#revision === undefined) return this.#locations[0]!.client.clock.nowMs() - this.#startMs;
     return Math.max(...this.#watches.map((watch) => watch.staleForMs()));
   }
 
@@ -141,46 +148,71 @@ class ClusterFeed implements LiveFeed {
     await Promise.all(closed);
   }
 
-  async #apply(batch: WatchBatch<Uint8Array>): Promise<void> {
-    for (const revision of this.#values.applyByRevision(batch)) {
-      await this.#deliver([this.#values.entries], revision);
-      await yieldIfBusy(this.#locations[0]!.client.clock);
-    }
+  #holdStaleness(): () => number {
+    const held = this.#watches.map((watch) => watch.holdStaleness());
+    return () => Math.max(...held.map((staleForMs) => staleForMs()));
+  }
+
+  get #delayMs(): number {
+    return Math.max(0, this.#pausedUntilMs - this.#client.clock.nowMs());
+  }
+
+  #pauseAfter(values: readonly Values[]): void {
+    const keyCount = values.reduce((count, { size }) => count + size, 0);
+    const pauseMs = Math.min(Math.floor(keyCount / 100) * pauseMsPer100Keys, maxPauseMs);
+    this.#pausedUntilMs = this.#client.clock.nowMs() + pauseMs;
+  }
+
+  #onBatch(watched: WatchedRange, batch: WatchBatch<Uint8Array>): Promise<void> | undefined {
+    const { entries } = watched.mirror;
+    let revision: bigint | undefined;
+    // Without an await, so that a reader never finds the mirror in the middle of a transaction.
+    for (revision of watched.mirror.applyByRevision(batch)) watched.lastKeyCount = entries.size || watched.lastKeyCount;
+    if (revision === undefined) return undefined;
+    // Only its events show how a range became empty, so a read that has overtaken them is repeated.
+    if (this.#ranges.length > 1) return this.#readAll(revision, batch.kind !== "delta" || entries.size === 0);
+    this.#revision = revision;
+    const read = () => {
+      this.#pauseAfter([entries]);
+      return Promise.all([stateOf(watched, entries, this.#revision)]);
+    };
+    this.#onUpdate({ read, staleForMs: this.#holdStaleness(), delayMs: this.#delayMs });
+    return undefined;
   }
 
   /** A failed read fails the watch that triggered it, which then restarts and triggers another. */
-  #read({ kind, revision }: WatchBatch<Uint8Array>): Promise<void> {
+  #readAll(revision: bigint, isForced: boolean): Promise<void> {
+    const { signal } = this.#closing;
     const reading = this.#reading.then(async () => {
-      if (kind === "delta" && revision <= (this.#revision ?? 0n)) return;
-      const reads = this.#locations.map(({ range }) => op.list(range, { codec: bytesCodec }));
-      const txn = this.#locations[0]!.client.txn().then(...reads);
-      const result = await txn.commit({ signal: this.#closing.signal });
+      if (!isForced && revision <= this.#revision) return;
+      if (this.#delayMs > 0) await sleep(this.#client.clock, this.#delayMs, signal, { ref: false });
+      const txn = this.#client.txn().then(...this.#ranges.map(({ range }) => op.list(range, { codec: bytesCodec })));
+      const result = await txn.commit({ signal });
       const values = result.responses.map(({ items }) => new Map(items.map(({ key, value }) => [key, value])));
-      await this.#deliver(values, result.revision);
+      this.#pauseAfter(values);
+      // The watch of such a range triggers another read when it gets the deletion.
+      if (this.#ranges.some(({ mirror }, at) => values[at]!.size === 0 && mirror.entries.size > 0)) return;
+      this.#revision = result.revision;
+      const states = await Promise.all(
+        this.#ranges.map((watched, at) => stateOf(watched, values[at]!, result.revision)),
+      );
+      this.#onUpdate({ read: async () => states, staleForMs: this.#holdStaleness() });
     });
     this.#reading = reading.catch(() => undefined);
     return reading;
   }
-
-  async #deliver(values: readonly ReadonlyMap<string, Uint8Array>[], revision: bigint): Promise<void> {
-    if (this.#closing.signal.aborted) return;
-    this.#revision = revision;
-    const states = await Promise.all(this.#locations.map(({ parse }, index) => parse(values[index]!)));
-    const counts = this.#keyCounts;
-    this.#keyCounts = values.map(({ size }) => size);
-    const completed = states.map((state, index) => ({
-      ...state,
-      ...(values[index]!.size === 0 && emptyState(this.#locations[index]!, counts[index])),
-      revision,
-    }));
-    await this.#onStates(completed);
-  }
 }
 
 /** Deleting a single key under a prefix removes a setting, even the last one. Anything else deletes the configuration. */
-function emptyState({ range }: ClusterLocation, previousCount = 0): Pick<ConfigSourceState, "absence" | "warning"> {
-  if (typeof range === "string" || previousCount !== 1) return { absence: "deleted" };
-  return { warning: `the last key under ${range.prefix} was deleted; its setting now comes from the other sources` };
+async function stateOf(watched: WatchedRange, values: Values, revision: bigint): Promise<ConfigSourceState> {
+  const { range, parse, lastKeyCount } = watched;
+  if (values.size > 0) return { ...(await parse(values)), revision };
+  const state = { tree: {}, problems: [], revision };
+  if (typeof range === "string" || lastKeyCount !== 1) return { ...state, absence: "deleted" };
+  return {
+    ...state,
+    warning: `the last key under ${range.prefix} was deleted; its setting now comes from the other sources`,
+  };
 }
 
 async function parseKey(values: ReadonlyMap<string, Uint8Array>): Promise<Omit<ConfigSourceState, "revision">> {

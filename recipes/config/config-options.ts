@@ -25,9 +25,10 @@ export interface ConfigOptions<S extends StandardSchema> extends CallOptions {
    */
   readonly restartRequired?: readonly string[] | undefined;
   /**
-   * Puts valid values into effect before they become `current`, at startup and after each change. If it throws or
-   * rejects, the values are rejected with its message, and it must leave the previous ones in effect. Calls do not
-   * overlap, and later updates wait for it; after 30 s, the configuration emits `warning`. Default: none.
+   * Puts valid values into effect before they become `current`, at startup and whenever they differ from those that it
+   * last accepted. If it throws or rejects, it must leave the previous values in effect. The update is then rejected with
+   * its message, and retried with a backoff of 100 ms to 5 s until it succeeds or a newer one arrives. Calls do not
+   * overlap, and the next one gets the newest values; after 30 s, the configuration emits `warning`. Default: none.
    */
   apply?(next: DeepReadonly<SchemaOutput<S>>): void | Promise<void>;
   /**
@@ -60,7 +61,7 @@ export interface ConfigChange {
   readonly differences: readonly ConfigDifference[];
 }
 
-/** An update that failed validation and was not applied. */
+/** An update that the schema or `apply` has rejected. */
 export interface ConfigRejection {
   /** Store revision of the update; `0n` if it came from a static source. */
   readonly revision: bigint;

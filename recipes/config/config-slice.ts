@@ -1,7 +1,6 @@
-// An observable part of a configuration.
-import { isDeepStrictEqual } from "node:util";
 import { ContextEmitter } from "../../sdk/internal/async-context.ts";
 import { safeEmit } from "../../sdk/internal/safe-emit.ts";
+import { changedPaths, copySettings } from "./settings.ts";
 
 /**
  * A live view of part of a configuration, returned by {@link Config.select}. `current` is always up to date, so the
@@ -15,12 +14,15 @@ export class ConfigSlice<Part>
   implements Disposable
 {
   readonly #onDispose: () => void;
+  /** The application never gets this value, so it cannot affect the comparison. */
+  #selected: Part;
   #current: Part;
 
   /** @internal */
   constructor(current: Part, onDispose: () => void) {
     super();
-    this.#current = current;
+    this.#selected = current;
+    this.#current = copySettings(current);
     this.#onDispose = onDispose;
   }
 
@@ -31,10 +33,11 @@ export class ConfigSlice<Part>
 
   /** @internal Updates the value and emits `change` if it differs. */
   offer(next: Part): void {
-    if (isDeepStrictEqual(next, this.#current)) return;
+    if (changedPaths(this.#selected, next).length === 0) return;
     const previous = this.#current;
-    this.#current = next;
-    safeEmit(() => this.emit("change", next, previous));
+    this.#selected = next;
+    this.#current = copySettings(next);
+    safeEmit(() => this.emit("change", this.#current, previous));
   }
 
   /** Stops updating the slice. */

@@ -47,6 +47,8 @@ export interface ConfigSourceState {
    * but no release yet, so values that were kept after a deletion still are.
    */
   readonly absence?: "deleted" | "unreleased" | undefined;
+  /** Set if the keys were deleted since the previous state that was read, even if they exist again. */
+  readonly wasDeleted?: boolean | undefined;
   /** Set if the values were kept after their keys were deleted. */
   readonly isKept?: true | undefined;
   /** Logged once when the state arrives. */
@@ -61,7 +63,7 @@ export interface ConfigSourceState {
 
 export interface StartupCandidate extends ConfigSourceState {
   /** Called if the configuration starts with this state, because the latest one failed with `error`. */
-  onApplied(error: ConfigError, secrets: PathPatterns): { readonly fallback: ConfigFallback; readonly warning: string };
+  onApplied(error: ConfigError, secrets: PathPatterns, warn: Warn): ConfigFallback;
 }
 
 /** A source that is read on demand: at startup and on {@link Config.reload}. */
@@ -78,7 +80,7 @@ export interface LiveConfigSource extends Omit<ConfigSource, "~brand"> {
   readonly clusterId: () => bigint | undefined;
   /** Returns the reason why the source has not delivered a state yet, if known. */
   readonly lastError?: () => Error | undefined;
-  /** Starts delivering states in order: one per revision, except for revisions that were compacted. */
+  /** Starts announcing updates. */
   readonly watch: (options: FollowOptions) => LiveFeed;
   /** The clock on which the wait for the first state is timed. */
   readonly timing?: Timing & WarningSource;
@@ -110,12 +112,21 @@ export type SourceImplementation = StaticConfigSource | LiveConfigSource;
 export const asConfigSource = (source: SourceImplementation): ConfigSource =>
   source as SourceImplementation & ConfigSource;
 
+/** Announces a newer state. It replaces an earlier update that has not been read. */
+export interface SourceUpdate {
+  /** Returns the state of each source that the feed serves. It does not wait for the network. */
+  readonly read: () => Promise<readonly ConfigSourceState[]>;
+  /** The staleness of a reader that lacks this update. */
+  readonly staleForMs: () => number;
+  /** How long the reader should wait for further updates. Default: 0. */
+  readonly delayMs?: number;
+}
+
 export interface FollowOptions {
   /** For the warning about a watch that keeps failing. */
   readonly action: string;
   readonly warn: Warn;
-  /** Called with each state. The next state is not read until the returned promise resolves. */
-  readonly onState: (state: ConfigSourceState) => Promise<void>;
+  readonly onUpdate: (update: SourceUpdate) => void;
   /** Called when the watch fails. The watch is then retried. */
   readonly onError: (error: unknown) => void;
   /** Called, possibly more than once, when the client has been closed. No state follows. */

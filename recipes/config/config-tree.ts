@@ -1,4 +1,4 @@
-// Merging, comparing, masking and freezing of unvalidated configuration trees.
+// Merging, comparing and masking of unvalidated configuration trees.
 import { isDeepStrictEqual } from "node:util";
 import { anyName, type Path, type Pattern, parseStoredPattern, pathText } from "./config-path.ts";
 
@@ -46,15 +46,6 @@ export function mergeTrees(trees: readonly ConfigTree[]): ConfigTree {
 function copyOf(value: unknown): unknown {
   if (Array.isArray(value)) return value.map(copyOf);
   return isTree(value) ? mergeTrees([value]) : value;
-}
-
-/** Recursively freezes plain objects and arrays. Dates, maps and class instances are left unchanged. */
-export function freezeDeep<T>(value: T): DeepReadonly<T> {
-  if (Array.isArray(value) || isTree(value)) {
-    for (const inner of Object.values(value)) freezeDeep(inner);
-    Object.freeze(value);
-  }
-  return value as DeepReadonly<T>;
 }
 
 /** `T` with all nested objects and arrays read-only. */

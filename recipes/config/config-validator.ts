@@ -56,17 +56,21 @@ export class ConfigValidator<T> {
     this.#secrets = secrets;
   }
 
+  treeOf(state: ConfigSourceState): ConfigTree {
+    return state.tree;
+  }
+
   /** Merges the states, later ones winning, and returns the schema's output or the reason for rejecting them. */
   async validate(
     slots: readonly Slot[],
     states: readonly (ConfigSourceState | undefined)[],
-  ): Promise<{ readonly value: T } | ConfigError> {
+  ): Promise<{ readonly value: T; readonly warnings: readonly string[] } | ConfigError> {
     const problem = this.#problemOf(slots, states);
     if (problem !== undefined) return problem;
     const all = states as readonly ConfigSourceState[];
     const first = await this.#check(all);
     const outcome = "issues" in first ? await this.#reinterpret([...all], first.issues) : first;
-    if ("value" in outcome) return outcome;
+    if ("value" in outcome) return { ...outcome, warnings: [] };
     const merged = mergeTrees(all.map(({ tree }) => tree));
     return ConfigError.of(
       outcome.issues.map((issue) => ({
@@ -211,5 +215,7 @@ function olderThanApplied({ source, applied }: Slot, { revision }: ConfigSourceS
   const clusterId = source.clusterId() ?? applied.clusterId;
   if (clusterId !== applied.clusterId || revision >= applied.revision) return undefined;
   const text = `${source.name} is at revision ${revision}, but revision ${applied.revision} was already applied`;
-  return new ConfigError("CONFIG_INVALID", text, []);
+  const remedy =
+    "if the store was reset or restored on purpose, delete the `lastGood` file and restart to use its values";
+  return new ConfigError("CONFIG_INVALID", `${text}; ${remedy}`, []);
 }

@@ -7,10 +7,11 @@ import type { Slot } from "./config-validator.ts";
 export function keepIfDeleted(slot: Slot, state: ConfigSourceState): ConfigSourceState {
   const { absence, revision, fallback } = state;
   const last = slot.inEffect ?? savedInSameCluster(slot);
-  const isDeleted = absence === "deleted" && last !== undefined && Object.keys(last.tree).length > 0;
+  const hasValues = last !== undefined && Object.keys(last.tree).length > 0;
+  const isDeleted = absence === "deleted" && hasValues;
   // Other values in the `lastGood` file may be those of a first release that has since been rolled back.
   const wasKeptBeforeRestart = slot.kept === undefined && last?.isKept === true;
-  if (isDeleted || wasKeptBeforeRestart) {
+  if (isDeleted || (state.wasDeleted && hasValues) || wasKeptBeforeRestart) {
     const { fallback: _fallback, startupCandidates: _candidates, ...kept } = last;
     const effect = "keeping its last values until it has new ones, or the process restarts without a lastGood file";
     slot.kept = { ...kept, isKept: true, warning: `the keys of ${slot.source.name} were deleted; ${effect}` };

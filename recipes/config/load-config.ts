@@ -1,6 +1,7 @@
 // The entry point of the configuration recipe.
 
 import { InvalidArgumentError, type SchemaOutput, type StandardSchema } from "../../sdk/index.ts";
+import type { Backoff } from "../../sdk/internal/backoff.ts";
 import { checkOptions } from "../../sdk/internal/options.ts";
 import { checkSameVersion } from "../../sdk/internal/same-version.ts";
 import { checkPaths } from "./check-paths.ts";
@@ -33,7 +34,13 @@ import type { ClusterLocation, ConfigSource, ReservedPrefix, SourceImplementatio
  * });
  * config.on("change", (next) => console.log("timeout is now", next.http.timeoutMs));
  */
-export async function loadConfig<S extends StandardSchema>(
+export function loadConfig<S extends StandardSchema>(options: ConfigOptions<S>): Promise<Config<SchemaOutput<S>>> {
+  return loadConfigWithBackoff({ initialMs: 100, maxMs: 5000 }, options);
+}
+
+/** Like {@link loadConfig}, with another backoff for the retries of `apply`. */
+export async function loadConfigWithBackoff<S extends StandardSchema>(
+  applyBackoff: Backoff,
   options: ConfigOptions<S>,
 ): Promise<Config<SchemaOutput<S>>> {
   checkOptions(
@@ -48,7 +55,7 @@ export async function loadConfig<S extends StandardSchema>(
     if (source.kind === "live") checkSameVersion((source.location ?? source.reserved)?.client, "source's client");
   }
   checkOverlap(sources);
-  const config = new Config<SchemaOutput<S>>(options, sources);
+  const config = new Config<SchemaOutput<S>>(options, sources, applyBackoff);
   try {
     await config.start(options);
   } catch (error) {

@@ -68,8 +68,14 @@ export class ListWatch<T> {
 
   /** Milliseconds since the state was last known to be up to date; 0 while it is. */
   staleForMs(): number {
-    if (this.#currentBeforeFailure !== undefined) return ageMsOf(this.#client.clock, this.#currentBeforeFailure);
-    return this.#watch?.staleForMs() ?? 0;
+    return this.holdStaleness()();
+  }
+
+  /** Returns a {@link staleForMs} that later batches do not reset, for a reader that applies a batch after `onBatch`. */
+  holdStaleness(): () => number {
+    const currentAt = this.#currentBeforeFailure;
+    if (currentAt !== undefined) return () => ageMsOf(this.#client.clock, currentAt);
+    return this.#watch?.holdStaleness() ?? (() => 0);
   }
 
   /** Whether this client saw an outage of the cluster so recently that it can explain an expired lease. */

@@ -27,8 +27,18 @@ export class Staleness {
   }
 
   get staleForMs(): number {
-    const ageMs = ageMsOf(this.#clock, this.#currentAt ?? this.#startedAt);
-    const isCurrent = this.#isAttached && this.#currentAt !== undefined && ageMs <= this.#maxAgeMs;
+    return this.#staleForMsSince(this.#currentAt);
+  }
+
+  /** Returns a function that ignores later evidence. */
+  hold(): () => number {
+    const currentAt = this.#currentAt;
+    return () => this.#staleForMsSince(currentAt);
+  }
+
+  #staleForMsSince(currentAt: Instant | undefined): number {
+    const ageMs = ageMsOf(this.#clock, currentAt ?? this.#startedAt);
+    const isCurrent = this.#isAttached && currentAt !== undefined && ageMs <= this.#maxAgeMs;
     return isCurrent ? 0 : Math.max(1, ageMs);
   }
 

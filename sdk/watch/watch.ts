@@ -154,6 +154,11 @@ export class Watch<T = string> implements AsyncIterableIterator<WatchBatch<T>>, 
     return this.#staleness.staleForMs;
   }
 
+  /** @internal Returns a {@link staleForMs} for a reader that makes no further progress. */
+  holdStaleness(): () => number {
+    return this.#staleness.hold();
+  }
+
   /** @internal Records that the reader has applied the last batch. See {@link WatchOptions.acknowledge}. */
   acknowledge(): void {
     const currentAt = this.#unacknowledged?.currentAt;

@@ -42,6 +42,9 @@ function memoryLogger(): Logger & { readonly lines: string[] } {
   return { lines, debug: log, info: log, warn: log, error: log };
 }
 
+/** States may be skipped, but are never repeated or reordered. */
+const ascending = (numbers: readonly number[]): number[] => [...new Set(numbers)].sort((a, b) => a - b);
+
 function record<T>(config: Config<T>) {
   const changes: ConfigChange[] = [];
   const rejections: ConfigRejection[] = [];
@@ -51,7 +54,7 @@ function record<T>(config: Config<T>) {
 }
 
 eachTarget((world) => {
-  test("sources are merged in order, and the schema's output is frozen", async () => {
+  test("sources are merged in order, and current is a copy", async () => {
     const client = await world.connect();
     const prefix = world.prefix();
     const path = fresh();
@@ -71,8 +74,8 @@ eachTarget((world) => {
     assert.deepEqual([port, config.current.http.timeoutMs, config.current.mode], [4, 3, "fast"]);
     assert.equal(config.current.db.password, "password");
     assert.equal(config.state, "live");
-    for (const part of [config.current, config.current.http]) assert(Object.isFrozen(part));
-    assert.throws(() => Object.assign(config.current.http, { port: 5 }), TypeError);
+    Object.assign(config.current.http, { port: 5 });
+    assert.deepEqual(JSON.parse(JSON.stringify(config)).http, { port: 4, timeoutMs: 3 });
   });
 
   test("a change is applied atomically and lists its differences", async () => {
@@ -140,10 +143,8 @@ eachTarget((world) => {
     }
     await waitFor("the last", () => config.current.a === 100);
     assert.deepEqual(rejections, []);
-    assert.deepEqual(
-      seen,
-      Array.from({ length: 100 }, (_, index) => index + 1),
-    );
+    assert.deepEqual(seen, ascending(seen));
+    assert.equal(seen.at(-1), 100);
     for (const [index, { revision }] of changes.entries())
       assert(index === 0 || revision > changes[index - 1]!.revision);
   });
@@ -220,10 +221,12 @@ eachTarget((world) => {
     const refused: string[] = [];
     config.on("change", ({ n }) => seen.push(n));
     config.on("rejected", ({ error }) => refused.push(error.message));
-    for (let n = 1; n <= 9; n++) await client.kv.put(`${prefix}n`, String(n));
+    for (let n = 1; n <= 8; n++) await client.kv.put(`${prefix}n`, String(n));
+    await waitFor("a rejection", () => refused.length > 0);
+    await client.kv.put(`${prefix}n`, "9");
     await waitFor("the last", () => config.current.n === 9);
-    assert.deepEqual(seen, [1, 3, 5, 7, 9]);
-    assert.deepEqual(refused, Array(4).fill(`n: even (in cluster ${prefix}*)`));
+    assert.deepEqual(seen, ascending(seen.filter((n) => n % 2 === 1)));
+    assert.deepEqual(new Set(refused), new Set([`n: even (in cluster ${prefix}*)`]));
   });
 
   test("a single JSON key works like a prefix", async () => {
@@ -418,7 +421,7 @@ eachTarget((world) => {
     await client.kv.put(`${prefix}http/port`, "8");
     await using config = await loadConfig({ schema, sources, lastGood, logger });
     assert.equal(config.current.http.port, 7);
-    assert.match(config.rejection?.error.message ?? "", /was already applied/);
+    assert.match(config.rejection?.error.message ?? "", /was already applied; .* delete the `lastGood` file/);
     // Revisions of another cluster are not compared.
     saved.sources[0]!.clusterId = "12345";
     writeFileSync(lastGood, JSON.stringify(saved));
@@ -452,6 +455,37 @@ eachTarget((world) => {
     await waitFor("the update is handled", () => config.current.port === 2 || Boolean(config.rejection?.revision));
     assert.deepEqual([config.rejection?.error.message, config.current.port], [undefined, 2]);
     assert.equal(kept, text);
+  });
+
+  test("a reload with an unreadable file changes nothing, even after a later update", async () => {
+    const client = await world.connect();
+    const [prefix, first, second] = [world.prefix(), fresh(), fresh()];
+    writeFileSync(first, "http: { port: 1 }");
+    writeFileSync(second, "{}");
+    const sources = [fileSource(first), fileSource(second), clusterSource(client, { prefix })];
+    await using config = await loadConfig({ schema, sources });
+    writeFileSync(first, "http: { port: 2 }");
+    writeFileSync(second, "{");
+    await assert.rejects(config.reload(), { code: "CONFIG_UNAVAILABLE" });
+    await client.kv.put(`${prefix}mode`, "fast");
+    await waitFor("the update", () => config.current.mode === "fast");
+    assert.equal(config.current.http.port, 1);
+  });
+
+  test("a source that is unavailable at startup does not hold up the source of another client", async () => {
+    await using cut = await connectThroughProxy(world);
+    const [client, near, far] = [await world.connect(), world.prefix(), world.prefix()];
+    await client.kv.put(`${far}http/port`, "7");
+    const sources = [clusterSource(cut.client, { prefix: far }), clusterSource(client, { prefix: near })];
+    const options = { schema, sources, lastGood: fresh(), logger: memoryLogger() };
+    await (await loadConfig({ ...options, timeout: "1m" })).close();
+    await cut.proxy.refuse();
+    await client.kv.put(`${near}mode`, "fast");
+    await using config = await loadConfig({ ...options, timeout: "300ms" });
+    await waitFor("the first value", () => config.current.mode === "fast");
+    await client.kv.put(`${near}mode`, "safe");
+    await waitFor("the second value", () => config.current.mode === "safe");
+    assert.deepEqual([config.current.http.port, config.fallback?.kind], [7, "lastGood"]);
   });
 
   test("reload() reads files and environment again", async () => {

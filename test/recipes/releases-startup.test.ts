@@ -8,6 +8,7 @@ import {
   clusterSource,
   generateEncryptionKey,
   loadConfig,
+  releaseVersions,
 } from "../../recipes/index.ts";
 import { waitFor } from "../support/wait.ts";
 import { assertFails, silent, startInstance, startWith, waitForStatus } from "./releases-support.ts";
@@ -32,7 +33,7 @@ eachTarget((world) => {
     );
     await using config = await startInstance(client, name, "a");
     const { fallback, rejection } = config;
-    assert.deepEqual([config.current, config.releases], [{ n: 2 }, { [name]: 4 }]);
+    assert.deepEqual([config.current, releaseVersions(config)], [{ n: 2 }, { [name]: 4 }]);
     assert.deepEqual(fallback, {
       kind: "earlierRelease",
       source: `releases ${name}`,

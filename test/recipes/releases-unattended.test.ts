@@ -11,6 +11,7 @@ import {
   loadConfig,
   type ReleaseSourceOptions,
   releaseSource,
+  releaseVersions,
 } from "../../recipes/index.ts";
 import type { Client, StandardSchema } from "../../sdk/index.ts";
 import { createDeferred } from "../../sdk/internal/abort.ts";
@@ -217,7 +218,7 @@ simulate("instances keep their values when a configuration is deleted, until it 
   const [a, b] = [await start(await connect(), "a"), await start(await connect(), "b")];
   await client.kv.delete({ prefix: `${name}/` });
   await sleep(1000);
-  assert.deepEqual([a.seen, a.config.releases, a.warnings.length], [[1], { shop: 1 }, 1]);
+  assert.deepEqual([a.seen, releaseVersions(a.config), a.warnings.length], [[1], { shop: 1 }, 1]);
   assert.match(a.warnings[0]!, /were deleted; keeping its last values/);
   await assertFails(shop.set({ more: true }, { create: false }), "FAILED_PRECONDITION", /deleted.*publish all/);
   for (const canary of [{ instances: ["a"] }, undefined]) {

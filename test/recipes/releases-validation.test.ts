@@ -14,6 +14,7 @@ import {
   envSource,
   generateEncryptionKey,
   releaseSource,
+  releaseVersions,
 } from "../../recipes/index.ts";
 import { eachTarget as eachServer } from "../sdk/harness.ts";
 import { waitFor } from "../support/wait.ts";
@@ -226,7 +227,7 @@ eachServer(
       );
       const rejected = await shop.publish({ ...changed, note: "bad" }, { wait: true });
       assert.match(rejected.reason ?? "", /"password":"\*\*\*"/);
-      await waitFor("the rollback", () => config.releases[name] === 4);
+      await waitFor("the rollback", () => releaseVersions(config)[name] === 4);
       password = changed.db.password;
       shown.push(await waitForStatus(shop, ({ instances }) => instances[0]?.reason === "failed to log in with ***"));
       shown.push(config, JSON.stringify(config), await shop.get(), await shop.diff(1), await shop.diff({}));
@@ -308,7 +309,7 @@ eachServer(
         /is not in the `encryptionKeys`/,
       );
       await rotating.rollback({ wait: true });
-      assert.deepEqual([rotated.releases[name], rotated.current], [3, values]);
+      assert.deepEqual([releaseVersions(rotated)[name], rotated.current], [3, values]);
     });
 
     test("an application's role can follow and report, but cannot publish", async (t) => {

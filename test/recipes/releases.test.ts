@@ -15,6 +15,7 @@ import {
   loadConfig,
   openSession,
   releaseSource,
+  releaseVersions,
 } from "../../recipes/index.ts";
 import { connectWithFaults } from "../support/faults.ts";
 import { waitFor } from "../support/wait.ts";
@@ -98,7 +99,7 @@ eachTarget((world) => {
   test("a release replaces all values and is recorded in the history", async () => {
     const { client, name, shop } = await setUp();
     await using config = await startInstance(client, name, "a");
-    assert.deepEqual([config.current, config.releases, await shop.get()], [{ n: 0 }, { [name]: 0 }, undefined]);
+    assert.deepEqual([config.current, releaseVersions(config), await shop.get()], [{ n: 0 }, { [name]: 0 }, undefined]);
     await shop.publish({ n: 1, breaks: "nobody" }, { message: "first" });
     assert.deepEqual(await shop.diff({ n: 2 }), {
       baseVersion: 1,
@@ -113,7 +114,7 @@ eachTarget((world) => {
       version: 2,
       stableVersion: 2,
     });
-    assert.deepEqual([config.current, config.releases], [{ n: 2 }, { [name]: 2 }]);
+    assert.deepEqual([config.current, releaseVersions(config)], [{ n: 2 }, { [name]: 2 }]);
     assert.equal((await shop.publish({ n: 2 }, { wait: true })).state, "unchanged");
     const { publishedAt, ...first } = (await shop.get({ version: 1 }))!;
     const values = { n: 1, breaks: "nobody" };
@@ -397,7 +398,7 @@ eachTarget((world) => {
     await shop.rollback();
     await shop.publish({ n: 3 });
     await using config = await startWith(schemaFor("a"), proxied.client, name, {}, { lastGood, timeout: 1 });
-    assert.deepEqual([config.fallback?.kind, config.current.n, config.releases[name]], ["lastGood", 1, 1]);
+    assert.deepEqual([config.fallback?.kind, config.current.n, releaseVersions(config)[name]], ["lastGood", 1, 1]);
     await proxied.proxy.accept();
     await waitForStatus(shop, ({ instances }) => instances[0]?.version === 3);
   });

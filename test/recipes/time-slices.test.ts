@@ -21,12 +21,10 @@ const views: { readonly [name: string]: Open } = {
   },
   resolver: (client, metadataSchema) => new Registry(client).resolve("s", { metadataSchema }),
   group: (client, schema) => new Group(client, "services/s", { schema }).members(),
-  configuration: (client, schema) => loadConfig({ schema, sources: [clusterSource(client, { prefix })] }),
 };
 
-/** A configuration validates a snapshot as a whole, and the test would release the held readers of a set all at once. */
+/** The test would release the held readers of a set all at once. */
 const inputsOf: { readonly [name: string]: readonly string[] } = {
-  configuration: ["backlog"],
   "set of collections": ["snapshot"],
 };
 
@@ -64,6 +62,26 @@ for (const [name, open] of Object.entries(views)) {
     });
   }
 }
+
+test("a configuration validates only the newest state of a backlog", async () => {
+  await using server = await startTestServer();
+  await using client = await connect(server.endpoint);
+  let written: Promise<unknown> | undefined;
+  let validations = 0;
+  const validate = async (value: unknown) => {
+    await written;
+    validations++;
+    return { value: Object.keys(value as object).length };
+  };
+  const schema = { "~standard": { version: 1, vendor: "test", validate } } as const;
+  await using config = await loadConfig({ schema, sources: [clusterSource(client, { prefix })] });
+  const isDelivered = () => client.inspect().watches.every(({ delivered }) => delivered === String(client.revision));
+  const puts = Array.from({ length: keyCount }, (_, at) => client.kv.put(`${prefix}${at}`, "1"));
+  written = Promise.all(puts).then(() => waitFor("all events are delivered", isDelivered));
+  await waitFor("all keys are applied", () => config.current === keyCount);
+  // At startup, for the first events and for the rest. Each state takes two validations.
+  assert(validations <= 6, `${validations} validations`);
+});
 
 test("a catalog that yields within a batch shows neither a part of it nor its revision", async (t) => {
   await using server = await startTestServer();

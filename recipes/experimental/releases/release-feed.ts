@@ -39,20 +39,17 @@ interface Received {
 
 export class ReleaseFeed implements LiveFeed {
   readonly #options: FeedOptions;
-  readonly #onState: FollowOptions["onState"];
+  readonly #onUpdate: FollowOptions["onUpdate"];
   readonly #watch: ListWatch<Current | undefined>;
   readonly #closing = new AbortController();
-  /** Set until the first batch. */
-  #waitingSinceMs: number | undefined;
   #received: Received | undefined;
-  /** Orders the states that the two watches cause. */
-  #delivery: Promise<void> = Promise.resolve();
+  /** Whether `current` was missing at any time since the last state was read. */
+  #wasDeleted = false;
 
-  constructor(options: FeedOptions, { onState, onEnd, ...listener }: FollowOptions) {
+  constructor(options: FeedOptions, { onUpdate, onEnd, ...listener }: FollowOptions) {
     const { client, keys, reporter } = options;
     this.#options = options;
-    this.#onState = onState;
-    this.#waitingSinceMs = client.clock.nowMs();
+    this.#onUpdate = onUpdate;
     this.#watch = new ListWatch(client, {
       range: keys.current,
       codec: codecs.current,
@@ -66,7 +63,6 @@ export class ReleaseFeed implements LiveFeed {
   }
 
   staleForMs(): number {
-    if (this.#waitingSinceMs !== undefined) return this.#options.client.clock.nowMs() - this.#waitingSinceMs;
     return Math.max(...this.#watches.map((watch) => watch.staleForMs()));
   }
 
@@ -83,16 +79,15 @@ export class ReleaseFeed implements LiveFeed {
     this.#closing.abort();
     await Promise.all(this.#watches.map((watch) => watch.close()));
     await this.#watch.done;
-    await this.#delivery;
     await this.#options.reporter?.close();
   }
 
   async #onBatch({ events, revision, isFullState }: WatchBatch<Current | undefined>): Promise<void> {
-    this.#waitingSinceMs = undefined;
     // Only the latest state matters. An earlier one may hold a canary that has since been rolled back.
     const last = events.at(-1);
     if (last === undefined && !isFullState) return;
     const { value, modRevision } = last?.type === "put" ? last.kv : { value: emptyCurrent, modRevision: 0n };
+    this.#wasDeleted ||= modRevision === 0n || events.some(({ type }) => type === "delete");
     const { reporter } = this.#options;
     const mayJoin = reporter !== undefined && value?.canary !== undefined;
     const current = mayJoin ? await reporter.join(value, modRevision, this.#closing.signal) : value;
@@ -104,7 +99,7 @@ export class ReleaseFeed implements LiveFeed {
     await Promise.all(replaced.map((watch) => watch.close()));
     // A new release is applied at once. One that the instance finds at startup may have failed long ago.
     if (isFullState) await Promise.all(failures.map(({ first }) => first));
-    await this.#deliver(this.#received);
+    this.#deliver(this.#received);
   }
 
   #watchFailures(current: Current, modRevision: bigint): FailureWatch[] {
@@ -118,18 +113,18 @@ export class ReleaseFeed implements LiveFeed {
     const watch: FailureWatch = new FailureWatch(client, keys.failure(version), isReplaced, async () => {
       // The release before this one may have failed too.
       await Promise.all(this.#received?.failures.map(({ first }) => first) ?? []);
-      if (this.#received?.failures.includes(watch)) await this.#deliver(this.#received);
+      if (this.#received?.failures.includes(watch)) this.#deliver(this.#received);
     });
     return [watch, ...this.#watchFailures(withoutFailed(current), modRevision)];
   }
 
-  #deliver(received: Received): Promise<void> {
-    const delivery = this.#delivery.then(async () => {
-      if (!this.#closing.signal.aborted) await this.#onState(await this.#stateOf(received));
-    });
-    // The caller receives the error.
-    this.#delivery = delivery.catch(() => undefined);
-    return delivery;
+  #deliver(received: Received): void {
+    const read = async () => {
+      const wasDeleted = this.#wasDeleted;
+      this.#wasDeleted = false;
+      return [{ ...(await this.#stateOf(received)), wasDeleted }];
+    };
+    if (!this.#closing.signal.aborted) this.#onUpdate({ read, staleForMs: this.#watch.holdStaleness() });
   }
 
   async #stateOf({ current: stored, modRevision, revision, failures }: Received): Promise<ConfigSourceState> {

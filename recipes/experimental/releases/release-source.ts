@@ -4,6 +4,7 @@ import { hostname } from "node:os";
 import { isDeepStrictEqual } from "node:util";
 import { type Client, InvalidArgumentError, QuorateError } from "../../../sdk/index.ts";
 import { checkOptions } from "../../../sdk/internal/options.ts";
+import type { Config } from "../../config/config.ts";
 import {
   asConfigSource,
   type ConfigSource,
@@ -153,16 +154,27 @@ export function releaseSource(client: Client, name: string, options: ReleaseSour
   return asConfigSource(source);
 }
 
+/**
+ * Returns the version in `config.current` of each {@link releaseSource}, by name; 0 if nothing has been published.
+ *
+ * @experimental
+ */
+export function releaseVersions<T>(config: Config<T>): { readonly [name: string]: number } {
+  const releases = config.statesInEffect.flatMap((state) => state?.release ?? []);
+  return Object.fromEntries(releases.map(({ name, version }) => [name, version]));
+}
+
 const toCandidate = (source: string, earlier: ConfigSourceState, rejected: ConfigTree): StartupCandidate => ({
   ...earlier,
-  onApplied(error, secrets) {
+  onApplied(error, secrets, warn) {
     const { version } = earlier.release!;
     const old = findPaths(earlier.tree, (_, path) => secrets.has(path)).filter(
       (path) => !isDeepStrictEqual(valueAt(earlier.tree, path), valueAt(rejected, path)),
     );
     configChannel.publish({ event: "earlier-release", revision: earlier.revision, paths: [] });
     const text = `rejected the stable release, starting with version ${version} of ${source}: ${error.message}`;
-    return { fallback: { kind: "earlierRelease", source, version, error }, warning: withRestoredSecrets(text, old) };
+    warn(withRestoredSecrets(text, old));
+    return { kind: "earlierRelease", source, version, error };
   },
 });
 

@@ -7,10 +7,9 @@ import {
   type ConfigTree,
   clusterSource,
   type HealthCheck,
-  loadConfig,
   releaseSource,
 } from "../../../recipes/index.ts";
-import { decodeText } from "../../../recipes/internal.ts";
+import { decodeText, loadConfigWithBackoff } from "../../../recipes/internal.ts";
 import type { Client, Logger, StandardSchema } from "../../../sdk/index.ts";
 import type { Command } from "../client/command.ts";
 import { flag } from "../client/command-description.ts";
@@ -92,7 +91,9 @@ async function subscribe(
   const warn = (_: object, message: string): void => context.warn(escapeControls(message));
   const logger: Logger = { debug() {}, info() {}, warn, error: warn };
   let failure: unknown;
-  const config = await loadConfig({
+  // Each retry reloads or restarts a program that works with the previous values, so retries are rare.
+  const backoff = { initialMs: 20_000, maxMs: 3_600_000 };
+  const config = await loadConfigWithBackoff(backoff, {
     schema: nonEmpty,
     sources: [createSource(client)],
     apply: (values) =>

@@ -1,0 +1,51 @@
+// The schema's output. A configuration compares only its own frozen value, and the application gets copies, because
+// libraries change their options: pg makes `ssl.key` non-enumerable, which would hide a rotation from the comparison.
+import { isDeepStrictEqual } from "node:util";
+import {
+  type ConfigTree,
+  type DeepReadonly,
+  differingPaths,
+  findPaths,
+  isTree,
+  isWithin,
+  type Path,
+  valueAt,
+} from "./config-tree.ts";
+
+/** The input from which the schema made each opaque object. */
+const inputs = new WeakMap<object, unknown>();
+const comparableClasses = [Array, Date, RegExp, URL, Map, Set, Uint8Array];
+
+/** Whether `value` may have state that a comparison does not see, such as a secret in a private field. */
+const isOpaque = (value: unknown): value is object =>
+  typeof value === "object" &&
+  value !== null &&
+  !isTree(value) &&
+  !comparableClasses.some((type) => value instanceof type);
+
+/** Copies plain objects and arrays, and passes each copy to `finish`. `structuredClone` would fail on a `URL`. */
+export function copySettings<T>(value: T, finish?: (copy: object) => void): T {
+  if (!Array.isArray(value) && !isTree(value)) return value;
+  const copy = Object.setPrototypeOf(Array.isArray(value) ? [...value] : { ...value }, Object.getPrototypeOf(value));
+  for (const name of Object.keys(copy)) copy[name] = copySettings(copy[name], finish);
+  finish?.(copy);
+  return copy;
+}
+
+/** Returns a frozen copy of what the schema made of `input`, for use with {@link changedPaths}. */
+export function freezeSettings<T>(output: T, input: ConfigTree): DeepReadonly<T> {
+  // An object without an input at its own path may have been made from any input that the output lacks.
+  const moved = findPaths(input, (_, path) => valueAt(output, path) === undefined).map((path) => valueAt(input, path));
+  for (const path of opaquePaths(output)) inputs.set(valueAt(output, path) as object, valueAt(input, path) ?? moved);
+  return copySettings(output, Object.freeze) as DeepReadonly<T>;
+}
+
+const opaquePaths = (value: unknown): readonly Path[] => (isOpaque(value) ? [[]] : findPaths(value, isOpaque));
+
+/** Returns the paths at which settings, or parts of them, differ. Opaque objects also differ if their inputs do. */
+export function changedPaths(before: unknown, after: unknown): readonly Path[] {
+  const visible = differingPaths(before, after);
+  const inputAt = (value: unknown, path: Path): unknown => inputs.get(valueAt(value, path) as object);
+  const hidden = opaquePaths(after).filter((path) => !isDeepStrictEqual(inputAt(before, path), inputAt(after, path)));
+  return visible.concat(hidden.filter((path) => !visible.some((other) => isWithin(path, other))));
+}

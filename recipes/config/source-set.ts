@@ -1,0 +1,318 @@
+// The sources of one configuration: their newest states, the states that are in effect, and what may replace the
+// newest ones if those cannot be used.
+
+import { ClosedError, StoreMismatchError } from "../../sdk/index.ts";
+import type { Warn } from "../../sdk/internal/warn.ts";
+import { configChannel } from "../diagnostics.ts";
+import { reasonOf } from "../errors.ts";
+import { isRetryable } from "../internal/waiting.ts";
+import { groupSources } from "./cluster-source.ts";
+import { ConfigError, type ConfigFallback } from "./config-error.ts";
+import type {
+  ConfigSourceState,
+  LiveFeed,
+  SourceImplementation,
+  SourceOutcome,
+  SourceUpdate,
+  StaticConfigSource,
+} from "./config-sources.ts";
+import { type ConfigTree, differingPaths, type PathPatterns } from "./config-tree.ts";
+import type { Slot } from "./config-validator.ts";
+import { keepIfDeleted } from "./deleted-source.ts";
+import { findSaved, loadLastGood, restoreState, saveLastGood } from "./last-good.ts";
+
+/** One state for each source; `undefined` for a source that has not responded. */
+export type States = readonly (ConfigSourceState | undefined)[];
+
+/** States to try instead of the newest ones. */
+export interface Substitute {
+  readonly states: States;
+  /** The source whose state is replaced, if there is only one. */
+  readonly slot?: Slot;
+  /** Reports that the configuration has started with these states. */
+  readonly onApplied?: (secrets: PathPatterns) => ConfigFallback;
+  /** Returns the error of `loadConfig` if these states have failed too. */
+  readonly explain?: (failure: ConfigError) => ConfigError;
+}
+
+interface Listener {
+  /** A live source has a newer state, which should be taken after `delayMs`. */
+  readonly onUpdate: (delayMs: number) => void;
+  /** A watch has failed, or its client was closed. */
+  readonly onFailure: () => void;
+  readonly warn: Warn;
+}
+
+const isPermanent = (lastError: unknown): boolean => lastError !== undefined && !isRetryable(lastError);
+
+/** Placeholder state of a source that has not responded. */
+const silence: ConfigSourceState = { tree: {}, problems: [], revision: 0n };
+
+export class SourceSet {
+  readonly slots: readonly Slot[];
+  readonly #staticSlots: readonly Slot[];
+  readonly #lastGood: string | undefined;
+  readonly #listener: Listener;
+  /** By the index of the first source that each feed serves. */
+  readonly #feeds = new Map<number, LiveFeed>();
+  /** The newest update of each group of sources, until it is taken. */
+  readonly #pending = new Map<readonly Slot[], SourceUpdate>();
+  /** The updates that were taken, until they are applied or rejected. */
+  #taken: readonly SourceUpdate[] = [];
+  /** Orders the reads of the static sources, so that a slow one cannot replace a later one. */
+  #reading: Promise<unknown> = Promise.resolve();
+  #savedAt = "";
+
+  constructor(sources: readonly SourceImplementation[], lastGood: string | undefined, listener: Listener) {
+    this.slots = sources.map((source) => ({ source }));
+    this.#staticSlots = this.slots.filter(({ source }) => source.kind === "static");
+    this.#lastGood = lastGood;
+    this.#listener = listener;
+  }
+
+  /** A source that has not responded since startup keeps its substitute, so that it does not hold up the others. */
+  get newest(): States {
+    return this.slots.map(({ state, inEffect }) => state ?? inEffect);
+  }
+
+  /** A source that withdraws its newest state if that is rejected, so that a retry must not apply it. */
+  get provisional(): Slot | undefined {
+    return this.slots.find(({ state }) => state?.fallback !== undefined);
+  }
+
+  get haveAllResponded(): boolean {
+    return this.slots.every(({ state }) => state !== undefined);
+  }
+
+  /** Whether waiting for the sources that have not responded is futile. */
+  get isBlocked(): boolean {
+    return this.slots.some(({ state, lastError }) => state === undefined && isPermanent(lastError));
+  }
+
+  /** Set once the clients of all live sources were closed. */
+  get closedError(): ClosedError | undefined {
+    const errors = this.slots.filter(({ source }) => source.kind === "live").map(({ lastError }) => lastError);
+    return errors.every((error) => error instanceof ClosedError) ? errors[0] : undefined;
+  }
+
+  get #hasStarted(): boolean {
+    return this.slots.some(({ inEffect }) => inEffect !== undefined);
+  }
+
+  staleForMs(): number {
+    const parts = [...this.#feeds.values(), ...this.#pending.values(), ...this.#taken];
+    return Math.max(0, ...parts.map((part) => part.staleForMs()));
+  }
+
+  async close(): Promise<void> {
+    await Promise.all([...this.#feeds.values()].map((feed) => feed.close()));
+  }
+
+  /** Reads all static sources as one update. If one of them fails, there is no update. */
+  readStatic(): Promise<void> {
+    const reading = this.#reading.then(async () => {
+      const states = await Promise.all(this.#staticSlots.map(({ source }) => read(source as StaticConfigSource)));
+      if (states.length > 0) this.#pending.set(this.#staticSlots, { read: async () => states, staleForMs: () => 0 });
+    });
+    // The caller receives the error.
+    this.#reading = reading.catch(() => undefined);
+    return reading;
+  }
+
+  /**
+   * Watches the live sources, and resolves once each has a state. Rejects on a permanent error: unlike an outage, wrong
+   * credentials do not pass, so no fallback may hide them.
+   */
+  watch(): Promise<unknown> {
+    const arrivals = groupSources(this.slots.map(({ source }) => source)).map(({ indexes, watch }) => {
+      const slots = indexes.map((index) => this.slots[index]!);
+      const action = `read ${slots.map(({ source }) => source.name).join(", ")}`;
+      const fail = (error: unknown): void => {
+        for (const slot of slots) slot.lastError = error;
+        this.#listener.onFailure();
+      };
+      return new Promise<void>((resolve, reject) => {
+        const onUpdate = (update: SourceUpdate): void => {
+          // The configuration is as stale as the oldest update that it has not handled.
+          const { staleForMs } = this.#pending.get(slots) ?? update;
+          this.#pending.set(slots, { ...update, staleForMs });
+          for (const slot of slots) slot.lastError = undefined;
+          this.#listener.onUpdate(update.delayMs ?? 0);
+          resolve();
+        };
+        const onError = (cause: unknown): void => {
+          const text = `failed to ${action}: ${reasonOf(cause)}`;
+          if (cause instanceof StoreMismatchError) resolve();
+          else if (isPermanent(cause)) reject(new ConfigError("CONFIG_UNAVAILABLE", text, [], { cause }));
+          fail(cause);
+        };
+        const onEnd = (): void => fail(new ClosedError("failed to watch the configuration: the client was closed"));
+        // Until there is a configuration, `loadConfig` reports the failure.
+        const warn: Warn = (message, cause) => this.#hasStarted && this.#listener.warn(message, cause);
+        this.#feeds.set(indexes[0]!, watch({ onUpdate, onError, onEnd, action, warn }));
+      });
+    });
+    return Promise.all(arrivals);
+  }
+
+  /** Makes the pending updates part of {@link newest}. Returns the source to attribute them to, if there were any. */
+  async takeUpdates(): Promise<Slot | undefined> {
+    const updates = [...this.#pending];
+    this.#pending.clear();
+    this.#taken = updates.map(([, update]) => update);
+    let changed: Slot | undefined;
+    for (const [slots, update] of updates) {
+      const states = await update
+        .read()
+        .catch((error) => slots.map(() => ({ ...silence, problems: [{ path: [], message: reasonOf(error) }] })));
+      for (const [index, slot] of slots.entries()) {
+        const [previous, state] = [slot.state, states[index]!];
+        // A running source's revision only decreases when its client has accepted another store (`storeReplacedPolicy:
+        // "follow"`).
+        if (state.revision < (previous?.revision ?? 0n)) slot.applied = undefined;
+        slot.state = keepIfDeleted(slot, state);
+        const { tree, warning } = slot.state;
+        if (warning !== undefined && warning !== previous?.warning) this.#listener.warn(warning);
+        if (changed === undefined && differingPaths(previous?.tree, tree).length > 0) changed = slot;
+      }
+    }
+    return changed ?? updates[0]?.[0][0];
+  }
+
+  /** Records that the updates that were taken have been applied or rejected. */
+  onHandled(): void {
+    this.#taken = [];
+  }
+
+  /** Yields what may replace the newest states, which have failed with `error`; best first. */
+  async *substitutes(error: ConfigError, signal: AbortSignal | undefined): AsyncIterable<Substitute> {
+    const slot = this.provisional;
+    if (slot !== undefined) yield { states: this.newest.map((state) => state?.fallback ?? state), slot };
+    // The values in effect are better than any of the following.
+    if (this.#hasStarted) return;
+    if (error.code === "CONFIG_INVALID") yield* this.#startupCandidates(error, signal);
+    // A file that has none of the sources was written for another configuration, such as that of another namespace.
+    if (this.slots.some(({ saved }) => saved !== undefined)) yield* this.#withLastGood(error);
+    // A source with invalid values is never skipped, because it may be meant to override the others.
+    else if (error.code === "CONFIG_UNAVAILABLE") yield this.#withoutSilent(error);
+  }
+
+  async *#startupCandidates(error: ConfigError, signal: AbortSignal | undefined): AsyncIterable<Substitute> {
+    for (const slot of this.slots) {
+      for await (const candidate of slot.state?.startupCandidates?.(signal) ?? []) {
+        const states = this.slots.map((other) => (other === slot ? candidate : other.state));
+        yield { states, slot, onApplied: (secrets) => candidate.onApplied(error, secrets, this.#listener.warn) };
+      }
+    }
+  }
+
+  *#withLastGood(error: ConfigError): Iterable<Substitute> {
+    const onApplied = (): ConfigFallback => {
+      this.#listener.warn(`using the last good configuration, saved at ${this.#savedAt}: ${error.message}`, error);
+      configChannel.publish({ event: "last-good", revision: this.revision, paths: [] });
+      return { kind: "lastGood", savedAt: new Date(this.#savedAt), error };
+    };
+    const explain = ({ message, issues }: ConfigError): ConfigError => {
+      const text = `${error.message}; the last good configuration is also invalid: ${message}`;
+      return new ConfigError("CONFIG_INVALID", text, issues, { cause: error });
+    };
+    const states = this.slots.map(({ source, state, saved }) =>
+      source.kind === "static" ? state : (saved ?? silence),
+    );
+    if (
+      !this.haveAllResponded &&
+      this.slots.some(({ source, state }) => source.kind === "live" && state !== undefined)
+    ) {
+      yield { states: this.slots.map(({ state }, index) => state ?? states[index]), onApplied };
+    }
+    yield { states, onApplied, explain };
+  }
+
+  #withoutSilent(error: ConfigError): Substitute {
+    const onApplied = (): ConfigFallback => {
+      this.#listener.warn(`starting without the configuration from the cluster: ${error.message}`);
+      configChannel.publish({ event: "incomplete", revision: this.revision, paths: [] });
+      const missing = this.slots.filter(({ state }) => state === undefined).map(({ source }) => source.name);
+      return { kind: "incomplete", missing, error };
+    };
+    const explain = ({ message, issues }: ConfigError): ConfigError => {
+      const text = `${error.message}; the remaining sources are not sufficient: ${message}`;
+      return new ConfigError("CONFIG_UNAVAILABLE", text, issues, { cause: error, retryable: error.retryable });
+    };
+    return { states: this.slots.map(({ state }) => state ?? silence), onApplied, explain };
+  }
+
+  /** The highest revision of the states in effect. */
+  get revision(): bigint {
+    return this.slots.reduce((max, { inEffect = silence }) => (inEffect.revision > max ? inEffect.revision : max), 0n);
+  }
+
+  /** Records which state of each source `current` was built from. */
+  onApplied(states: States): void {
+    for (const [index, slot] of this.slots.entries()) {
+      const { source, applied } = slot;
+      slot.inEffect = states[index]!;
+      // A restored revision belongs to the cluster that it was saved from, which may not be this one.
+      if (source.kind === "static" || !isFromSource(slot)) continue;
+      const clusterId = source.clusterId() ?? applied?.clusterId ?? 0n;
+      slot.applied = { name: source.name, clusterId, revision: slot.inEffect.revision };
+    }
+  }
+
+  /** Tells the feeds what became of their newest states, whose values are `trees`. Resolves once they have handled that. */
+  async report(
+    outcome: Omit<SourceOutcome, "latest" | "applied" | "below" | "above">,
+    trees: readonly ConfigTree[],
+  ): Promise<void> {
+    if (!this.haveAllResponded) return;
+    const handled = [...this.#feeds].map(([at, feed]) => {
+      const { state, inEffect: applied } = this.slots[at]!;
+      const [below, above] = [trees.slice(0, at), trees.slice(at + 1)];
+      return feed.onOutcome?.({ ...outcome, latest: state!, applied, below, above });
+    });
+    await Promise.all(handled);
+  }
+
+  async readLastGood(): Promise<void> {
+    if (this.#lastGood === undefined) return;
+    // Treat an unreadable file as missing, but warn now rather than during the next outage.
+    const saved = await loadLastGood(this.#lastGood).catch((error: unknown) => {
+      this.#listener.warn(`failed to read the last good configuration: ${String(error)}`);
+    });
+    if (saved === undefined) return;
+    this.#savedAt = saved.savedAt;
+    for (const slot of this.slots) {
+      if (slot.source.kind === "static") continue;
+      const entry = findSaved(saved, slot.source);
+      slot.applied = entry;
+      slot.saved = entry && (await restoreState(entry, slot.source));
+    }
+  }
+
+  /** Saves the states in effect, unless one of them lacks the cluster's values. */
+  async saveLastGood(): Promise<void> {
+    if (this.#lastGood === undefined || !this.slots.every(isFromSource)) return;
+    const sources = this.slots.flatMap(({ source, applied, inEffect }) => {
+      // A state with a fallback is not saved: it may have been withdrawn by the time the file is used.
+      const state = inEffect?.fallback ?? inEffect;
+      if (source.kind !== "live" || applied === undefined || state === undefined) return [];
+      const { cached, tree, texts, isKept } = state;
+      return [{ ...applied, namespace: source.namespace, tree: cached ?? tree, texts, isKept }];
+    });
+    try {
+      await saveLastGood(this.#lastGood, sources);
+    } catch (error) {
+      this.#listener.warn(`failed to save the last good configuration: ${String(error)}`, error);
+    }
+  }
+}
+
+const isFromSource = ({ inEffect, saved }: Slot): boolean => inEffect !== saved && inEffect !== silence;
+
+async function read(source: StaticConfigSource): Promise<ConfigSourceState> {
+  try {
+    return await source.read();
+  } catch (cause) {
+    throw new ConfigError("CONFIG_UNAVAILABLE", `failed to read ${source.name}: ${reasonOf(cause)}`, [], { cause });
+  }
+}

@@ -1,0 +1,306 @@
+// A model of hot reload. Random histories of writes, reloads, restarts and outages run against an `apply` that is slow,
+// fails and changes its argument. Once the sources are quiet, the instance must have the model's state or report why not.
+import assert from "node:assert/strict";
+import { isDeepStrictEqual } from "node:util";
+import { z } from "zod";
+import {
+  type Config,
+  ConfigReleases,
+  clusterSource,
+  envSource,
+  loadConfig,
+  releaseSource,
+} from "../../recipes/index.ts";
+import { type Client, op } from "../../sdk/index.ts";
+import { createDeferred } from "../../sdk/internal/abort.ts";
+import { createRandom, type Random } from "../../server/lib/random.ts";
+import { type SimulatedClient, simulate } from "../support/simulation.ts";
+import { sleep, waitFor } from "../support/wait.ts";
+import { silent, startWith } from "./releases-support.ts";
+
+const seedCount = Number(process.env["QUORATE_CONFIG_SEEDS"] ?? 12);
+
+/** All instances are deeply equal, like those of the classes that keep a secret out of logs. */
+class Sealed {
+  readonly #value: number;
+  constructor(value: number) {
+    this.#value = value;
+  }
+  open(): number {
+    return this.#value;
+  }
+}
+
+const number = z.number().min(0).default(0);
+/** `left` and `right` are written by one transaction, and `host` and `password` by one reload. */
+const schema = z.object({
+  ...{ a: number, b: number, left: number, right: number, host: number, password: number },
+  sealed: number.transform((value) => new Sealed(value)),
+});
+type Settings = z.output<typeof schema>;
+type Values = Record<keyof Settings, number>;
+const defaults: Values = { a: 0, b: 0, left: 0, right: 0, host: 0, password: 0, sealed: 0 };
+const valuesOf = (settings: Config<Settings>["current"]): Values => ({ ...settings, sealed: settings.sealed.open() });
+
+const layouts = ["one prefix", "two prefixes", "a document", "releases"] as const;
+
+class History {
+  readonly faults = new Set<string>();
+  readonly #random: Random;
+  readonly #layout: (typeof layouts)[number];
+  readonly #writer: Client;
+  readonly #app: SimulatedClient;
+  readonly #variables = { X_HOST: "0", Y_PASSWORD: "0" };
+  #stored: Partial<Values> = {};
+  #counter = 0;
+  #config!: Config<Settings>;
+  #sealedSeen = 0;
+  #accepted: Values | undefined;
+  #behavior = { delayMs: 0, fails: false };
+  #running = 0;
+  #calls: Values[] = [];
+  readonly #reloads: Promise<void>[] = [];
+
+  constructor(random: Random, layout: (typeof layouts)[number], writer: Client, app: SimulatedClient) {
+    this.#random = random;
+    this.#layout = layout;
+    this.#writer = writer;
+    this.#app = app;
+  }
+
+  async run(): Promise<void> {
+    await this.#start();
+    for (let round = 0; round < 6; round++) {
+      this.#behavior = { delayMs: this.#pick([0, 0, 900]), fails: this.#pick([false, false, true]) };
+      const steps = this.#pick([1, 3, 12]);
+      for (let step = 0; step < steps; step++) await this.#step();
+      await this.#settle();
+      if (this.#pick([false, true])) await this.#restart();
+    }
+    await this.#config.close();
+  }
+
+  #pick<T>(choices: readonly T[]): T {
+    return choices[this.#random.below(choices.length)]!;
+  }
+
+  #check(isTrue: boolean, fault: string): void {
+    if (!isTrue) this.faults.add(fault);
+  }
+
+  get #expected(): Values {
+    const host = Number(this.#variables.X_HOST);
+    return { ...defaults, ...this.#stored, host, password: Number(this.#variables.Y_PASSWORD) };
+  }
+
+  async #start(): Promise<void> {
+    const { client } = this.#app;
+    const live = {
+      "one prefix": [clusterSource(client, { prefix: "p/" })],
+      "two prefixes": ["p/", "q/"].map((prefix) => clusterSource(client, { prefix })),
+      "a document": [clusterSource(client, { key: "document" })],
+      releases: [releaseSource(client, "releases", { report: false })],
+    }[this.#layout];
+    const sources = [...["X_", "Y_"].map((prefix) => envSource({ prefix, variables: this.#variables })), ...live];
+    this.#accepted = undefined;
+    this.#config = await loadConfig({ schema, sources, logger: silent, apply: (next) => this.#apply(next) });
+    const slice = this.#config.select(({ sealed }) => sealed);
+    this.#sealedSeen = slice.current.open();
+    slice.on("change", (next) => {
+      this.#check(next.open() !== this.#sealedSeen, "a slice emitted without a change");
+      this.#sealedSeen = next.open();
+    });
+  }
+
+  async #apply(next: Config<Settings>["current"]): Promise<void> {
+    const values = valuesOf(next);
+    this.#calls.push(values);
+    this.#check(++this.#running === 1, "apply ran twice at once");
+    this.#check(values.left === values.right, "a transaction was split");
+    this.#check(values.host === values.password, "a reload was split");
+    this.#check(!isDeepStrictEqual(values, this.#accepted), "apply ran without a change");
+    // pg does this to `ssl.key`.
+    this.#check(Reflect.defineProperty(next, "a", { enumerable: false }), "the settings are frozen");
+    const { delayMs, fails } = this.#behavior;
+    await sleep(delayMs);
+    this.#running--;
+    if (fails) throw new Error("not yet");
+    this.#accepted = values;
+  }
+
+  async #step(): Promise<void> {
+    const value = ++this.#counter;
+    const name = this.#pick(["a", "b", "sealed"] as const);
+    await this.#pick<() => unknown>([
+      () => this.#write({ [name]: value }),
+      () => this.#write({ [name]: value }),
+      () => this.#write({ [name]: this.#pick([-1, 1, 1, 1]) }),
+      () => this.#write({ [name]: undefined }),
+      () => this.#write({ a: undefined }).then(() => this.#write({ b: undefined })),
+      () => this.#write({ left: value, right: value }),
+      () => this.#reload(value, this.#pick([-1, value, value, value])),
+      () => this.#app.proxy[this.#pick(["cut", "refuse", "heal"] as const)](),
+    ])();
+    await sleep(this.#pick([0, 0, 30]));
+  }
+
+  #reload(host: number, password: number): void {
+    Object.assign(this.#variables, { X_HOST: `${host}`, Y_PASSWORD: `${password}` });
+    this.#reloads.push(this.#config.reload());
+  }
+
+  async #write(changes: { [name: string]: number | undefined }): Promise<void> {
+    const document = JSON.stringify({ ...this.#stored, ...changes });
+    this.#stored = JSON.parse(document);
+    const ops = Object.entries(changes).map(([name, value]) => {
+      const key = `${this.#layout === "two prefixes" && ["right", "sealed"].includes(name) ? "q" : "p"}/${name}`;
+      return value === undefined ? op.delete(key) : op.put(key, `${value}`);
+    });
+    const txn = this.#writer.txn();
+    if (this.#layout === "releases") await new ConfigReleases(this.#writer, "releases").publish(this.#stored);
+    else await txn.then(...ops, op.put("document", document)).commit();
+  }
+
+  async #settle(): Promise<void> {
+    const config = this.#config;
+    this.#app.proxy.heal();
+    await this.#app.client.kv.get("any");
+    await sleep(2500);
+    this.#calls = [];
+    await Promise.all([sleep(6000), ...this.#reloads]);
+    const expected = this.#expected;
+    const isExpected = (values: Values | undefined): boolean => isDeepStrictEqual(values, expected);
+    const isValid = Object.values(expected).every((value) => value >= 0);
+    this.#check(this.#calls.every(isExpected), "apply got a state that was replaced long before");
+    this.#check(this.#calls.length <= 4, "apply ran without backoff");
+    this.#check(config.staleForMs() === 0, "the instance is stale although the sources are quiet");
+    if (isValid && !isExpected(this.#accepted)) {
+      this.#check(config.state === "retrying" && config.rejection !== undefined, "a failing apply is not reported");
+    }
+    this.#behavior = { delayMs: 0, fails: false };
+    if (config.rejection !== undefined) await sleep(6000);
+    this.#check(isDeepStrictEqual(valuesOf(config.current), this.#accepted), "current is not what apply accepted");
+    this.#check(this.#sealedSeen === config.current.sealed.open(), "a slice missed a change");
+    if (!isValid) return this.#check(config.rejection !== undefined, "invalid sources are not reported");
+    this.#check(isExpected(this.#accepted), "the instance did not converge");
+    this.#check(config.state === "live" && config.rejection === undefined, "the instance did not recover");
+  }
+
+  /** Repairs the sources first, because a new instance cannot start with invalid ones. */
+  async #restart(): Promise<void> {
+    this.#reload(0, 0);
+    for (const [name, value] of Object.entries(this.#stored)) if (value < 0) await this.#write({ [name]: 1 });
+    await this.#config.close();
+    const isOffline = this.#pick([false, true]);
+    if (isOffline) this.#app.proxy.refuse();
+    await this.#start();
+    if (!isOffline) return this.#check(isDeepStrictEqual(this.#accepted, this.#expected), "a new instance differs");
+    this.#reload(1, 1);
+    await Promise.all(this.#reloads);
+    this.#check(this.#config.current.host === 1, "a reload during an outage was ignored");
+    this.#check(this.#config.state === "fallback", "a reload hid the outage");
+  }
+}
+
+for (let seed = 0; seed < seedCount; seed++) {
+  const layout = layouts[seed % layouts.length]!;
+  simulate(`an instance converges on ${layout} (seed ${seed})`, async ({ connect, start }) => {
+    const history = new History(createRandom(seed), layout, await connect(), await start());
+    await history.run();
+    assert.equal([...history.faults].join("; "), "");
+  });
+}
+
+for (const prefixes of [["p/"], ["p/", "q/"]]) {
+  const sourcesOf = (client: Client) => prefixes.map((prefix) => clusterSource(client, { prefix }));
+
+  simulate(`an import under ${prefixes.length} prefixes costs bounded work per second`, async ({ connect }) => {
+    const client = await connect();
+    let checked = 0;
+    const counted = z.record(z.string(), z.number()).transform((values) => Object.keys(values).length);
+    const apply = (count: number): void => void (checked += count > 100 ? count : 0);
+    await using config = await loadConfig({ schema: counted, sources: sourcesOf(client), apply });
+    const startMs = client.clock.nowMs();
+    for (let index = 0; index < 500; index++) await client.kv.put(`p/k${index}`, "1");
+    await waitFor("all keys are applied", () => config.current === 500);
+    const keysPerMs = checked / (client.clock.nowMs() - startMs);
+    assert(keysPerMs < 5, `${keysPerMs} keys per millisecond of virtual time`);
+  });
+
+  for (const isAtOnce of [false, true]) {
+    const title = `keys under ${prefixes.length} prefixes that are deleted ${isAtOnce ? "at once" : "one by one"}`;
+    simulate(`${title} are ${isAtOnce ? "kept" : "removed"}, even in a backlog`, async ({ connect, start }) => {
+      const [writer, { client, proxy }] = [await connect(), await start()];
+      for (const key of ["p/a", "p/b"]) await writer.kv.put(key, "1");
+      await using config = await loadConfig({ schema, sources: sourcesOf(client), logger: silent });
+      proxy.refuse();
+      await writer.kv.put("q/left", "0");
+      for (const keys of isAtOnce ? [{ prefix: "p/" }] : ["p/a", "p/b"]) await writer.kv.delete(keys);
+      proxy.heal();
+      await waitFor("the deletion is applied", () => config.revision === writer.revision);
+      assert.deepEqual([config.current.a, config.current.b], isAtOnce ? [1, 1] : [0, 0]);
+    });
+  }
+}
+
+simulate("a failing apply is reported once, is never stale, and is not retried after close", async ({ connect }) => {
+  const client = await connect();
+  let [calls, accepted] = [0, 0];
+  const config = await loadConfig({
+    schema,
+    sources: [clusterSource(client, { prefix: "p/" })],
+    logger: silent,
+    async apply({ a }) {
+      calls++;
+      await sleep(50);
+      if (a > accepted) throw new Error("not yet");
+    },
+  });
+  const events: string[] = [];
+  for (const event of ["change", "rejected", "recovered"] as const) config.on(event, () => events.push(event));
+  config.on("state", (state) => events.push(state));
+  await waitFor("the watch is current", () => config.staleForMs() === 0);
+  await client.kv.put("p/a", "1");
+  await waitFor("several retries", () => {
+    assert.equal(config.staleForMs(), 0);
+    return calls > 8;
+  });
+  accepted = 1;
+  await waitFor("the recovery", () => events.includes("recovered"));
+  assert.deepEqual(events, ["retrying", "rejected", "live", "change", "recovered"]);
+  await client.kv.put("p/a", "2");
+  await waitFor("the rejection", () => config.state === "retrying");
+  await config.close();
+  calls = 0;
+  await sleep(20_000);
+  assert.equal(calls, 0);
+});
+
+simulate("an instance that started with an earlier release retries the stable one", async ({ connect }) => {
+  const client = await connect();
+  for (const a of [1, 2]) await new ConfigReleases(client, "shop").publish({ a });
+  let accepted = 1;
+  await using config = await startWith(schema, client, "shop", {}, { apply: ({ a }) => assert(a <= accepted) });
+  assert.deepEqual([config.current.a, config.state, config.fallback?.kind], [1, "retrying", "earlierRelease"]);
+  accepted = 2;
+  await waitFor("the recovery", () => config.state === "live");
+  assert.deepEqual([config.current.a, config.fallback, config.rejection], [2, undefined, undefined]);
+});
+
+simulate("releases that are deleted and recreated during a slow apply keep their values", async ({ connect }) => {
+  const client = await connect();
+  const shop = new ConfigReleases(client, "shop");
+  const slow = createDeferred<void>();
+  const apply = ({ a }: { a: number }) => (a === 1 ? slow.promise : undefined);
+  await using config = await startWith(schema, client, "shop", { report: false }, { apply });
+  await shop.publish({ a: 1 });
+  await sleep(1000);
+  await client.kv.delete({ prefix: "shop/" });
+  const anything = { "~standard": { version: 1, vendor: "test", validate: (value: unknown) => ({ value }) } } as const;
+  await using _canary = await startWith(anything, client, "shop", { instance: "canary" });
+  await shop.publish({ a: 2 }, { canary: { instances: ["canary"] }, wait: false });
+  await sleep(1000);
+  slow.resolve();
+  await sleep(1000);
+  assert.equal(config.current.a, 1);
+});
