@@ -97,7 +97,7 @@ export const recipeMutants: readonly RecipeMutant[] = [
     file: "recipes/config/deleted-source.ts",
     line: "(state.wasDeleted && hasValues)",
     broken: "false",
-    killedBy: ["config-convergence", "deleted and recreated"],
+    killedBy: ["config-convergence", "releases that are deleted and recreated"],
   },
   {
     name: "recipes/config-import-quadratic",
@@ -105,7 +105,7 @@ export const recipeMutants: readonly RecipeMutant[] = [
     file: "recipes/config/cluster-source.ts",
     line: "pauseMsPer100Keys = 25",
     broken: "pauseMsPer100Keys = 0",
-    killedBy: ["config-convergence", "bounded work"],
+    killedBy: ["config-convergence", "an import under"],
   },
   {
     name: "recipes/watch-never-yields",
