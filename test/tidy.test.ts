@@ -648,6 +648,7 @@ const clientMatches = (pattern: RegExp): string[] =>
 
 /** Module variables of which each copy of the package may have its own, with the reason. */
 const statePerCopy: { readonly [variable: string]: string } = {
+  "recipes/config/settings.ts inputs": "only the configuration that has written an entry reads it",
   "sdk/call/unary-invoker.ts lastMetadata": "a cache",
   "sdk/call/unary-invoker.ts spareWriter": "a cache",
   "sdk/connection/http2-session.ts hasWarned": "limits a warning",
