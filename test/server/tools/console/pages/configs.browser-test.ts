@@ -64,7 +64,7 @@ test("creates, edits, withdraws, promotes and restores releases", async () => {
     await confirm("Review changes");
   };
 
-  await page.getByText("No configurations").waitFor();
+  await page.getByText("No releases").waitFor();
   await click("New configuration");
   await dialog.getByLabel("Name").fill("config/shop");
   await review("limit: 1");
@@ -147,3 +147,51 @@ test("creates, edits, withdraws, promotes and restores releases", async () => {
   await confirm("Restore");
   await waitFor("the restored values arrive", () => b.current.token === "hunter2");
 });
+
+test("leads to plain keys, with and without releases", async () => {
+  await using member = await startTestServer();
+  await using client = await connect(member.endpoint);
+  await client.kv.put("config/greeter/greeting", "bonjour");
+  await using server = await startConsole({ endpoints: member.endpoint, canWrite: false });
+  for (const hasReleases of [false, true]) {
+    if (hasReleases) await new ConfigReleases(client, "releases/shop").publish({ limit: 1 }, { create: true });
+    await using browserPage = await openPage(`${server.url}configs`);
+    const { page } = browserPage;
+    await page.getByRole("heading", { name: hasReleases ? "Releases" : "No releases", exact: true }).waitFor();
+    await expectAccessible(page);
+    await page.getByRole("link", { name: "Browse config/" }).click();
+    await page.getByRole("treeitem", { name: "greeting" }).click();
+    await page.getByText("bonjour").first().waitFor();
+  }
+});
+
+for (const [prefix, link] of [
+  ["config/greeter/", "Browse config/"],
+  ["settings/", "Browse all keys"],
+] as const) {
+  test(`leads a user who can read only ${prefix} to those keys`, async () => {
+    await using member = await startTestServer();
+    await using client = await connect(member.endpoint);
+    await client.kv.put(`${prefix}greeting`, "bonjour");
+    await client.kv.put("config/payroll/token", "hunter2");
+    for (const name of ["root", "greeter"]) {
+      await client.auth.roles.add(name);
+      await client.auth.users.add(name, "secret");
+      await client.auth.users.grantRole(name, name);
+    }
+    await client.auth.roles.grantPermission("greeter", "read", { prefix });
+    await client.auth.enable();
+    await using server = await startConsole({ endpoints: member.endpoint });
+    await using browserPage = await openPage(`${server.url}configs`);
+    const { page, errors } = browserPage;
+    const dialog = page.getByRole("dialog");
+    await dialog.getByLabel("Username").fill("greeter");
+    await dialog.getByLabel("Password").fill("secret");
+    await dialog.getByRole("button", { name: "Log in" }).click();
+    await page.getByRole("link", { name: link }).click();
+    await page.getByRole("treeitem", { name: "greeting" }).click();
+    await page.getByText("bonjour").first().waitFor();
+    assert.doesNotMatch(await page.content(), /payroll|hunter2/);
+    ignoreStatus(errors, 403);
+  });
+}

@@ -171,3 +171,22 @@ test("hidden tabs release their connections and catch up when shown", async () =
   await browserPage.page.evaluate(setHidden(false));
   await browserPage.page.getByRole("link", { name: "shop/cart" }).waitFor();
 });
+
+test("labels the instance counts of versions and zones", async () => {
+  await using member = await startTestServer();
+  await using client = await connect(member.endpoint);
+  await using server = await startConsole({ endpoints: member.endpoint });
+  const registry = new Registry(client);
+  for (const [i, version] of ["1", "1", "2"].entries()) {
+    await registry.register({ service: "cart", address: `host${i}:1`, zone: `eu-${version}`, metadata: { version } });
+  }
+  await using browserPage = await openPage(`${server.url}services`);
+  const { page } = browserPage;
+  const expectText = (text: string) => page.getByText(text, { exact: true }).waitFor();
+  for (const text of ["1 (2 instances)", "2 (1 instance)", "eu-1 (2 instances)"]) await expectText(text);
+  await page.getByRole("link", { name: "cart" }).click();
+  await page.getByRole("table", { name: "Instance status" }).waitFor();
+  await expectText("1 (2 instances)");
+  await page.setViewportSize({ width: 390, height: 800 });
+  assert(await page.evaluate("document.documentElement.scrollWidth <= innerWidth"));
+});

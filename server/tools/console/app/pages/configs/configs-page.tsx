@@ -1,17 +1,18 @@
-// Lists the configurations that have releases, or shows the one that the URL names.
+// Links to plain keys and lists the configurations that have releases, or shows the one that the URL names.
 import type { JSX, TargetedSubmitEvent } from "preact";
 import { useState } from "preact/hooks";
 import type { ConfigList, ConfigRow } from "../../../shared/configs.ts";
 import { session } from "../../lib/api.ts";
 import { texts } from "../../lib/language.ts";
 import { useLoaded } from "../../lib/load.ts";
-import { navigate, pathTo } from "../../lib/router.tsx";
+import { Link, navigate, pathTo } from "../../lib/router.tsx";
 import { DataTable } from "../../ui/data-table.tsx";
 import { EmptyState } from "../../ui/empty-state.tsx";
 import { Progress } from "../../ui/notice.tsx";
-import { Badge, Page } from "../../ui/page.tsx";
+import { Badge, Page, Section } from "../../ui/page.tsx";
 import { SearchField } from "../../ui/search-field.tsx";
 import { NameLink, TruncatedText } from "../../ui/truncated-text.tsx";
+import { toPrefix } from "../keys/urls.ts";
 import { ConfigPage } from "./config-page.tsx";
 import { Age } from "./parts.tsx";
 import { PublishDialog } from "./publish-dialog.tsx";
@@ -29,9 +30,14 @@ const text = texts({
     version: (version: number) => `Version ${version}`,
     published: "Last published",
     author: "Author",
-    none: "No configurations",
-    noneHint: "Configurations appear here after their first release. To publish one, run:",
-    noMatch: "No matches",
+    plain: "Plain keys",
+    plainHint: "Settings that an application reads with clusterSource are plain keys, usually under config/.",
+    browse: "Browse config/",
+    browseAll: "Browse all keys",
+    releases: "Releases",
+    none: "No releases",
+    noneHint: "Releases add validation, canaries and rollback. To publish one, run:",
+    noMatch: "No matching releases",
     truncated: "The list is truncated. Search to narrow it.",
     partial: "Only configurations that you have permission to read are shown.",
   },
@@ -47,9 +53,14 @@ const text = texts({
     version: (version) => `版本 ${version}`,
     published: "最近发布",
     author: "发布者",
-    none: "暂无配置",
-    noneHint: "配置在首次发布后会显示在这里。运行以下命令可发布配置：",
-    noMatch: "没有匹配项",
+    plain: "普通键",
+    plainHint: "应用通过 clusterSource 读取的配置项是普通键，通常位于 config/ 下。",
+    browse: "浏览 config/",
+    browseAll: "浏览所有键",
+    releases: "发布版本",
+    none: "暂无发布版本",
+    noneHint: "发布版本支持校验、灰度和回滚。运行以下命令可发布配置：",
+    noMatch: "没有匹配的发布版本",
     truncated: "列表已截断。请通过搜索缩小范围。",
     partial: "仅显示您有权读取的配置。",
   },
@@ -91,6 +102,12 @@ function Overview(): JSX.Element {
   );
   return (
     <Page title={t.title} actions={actions}>
+      <Section title={t.plain}>
+        <p>{t.plainHint}</p>
+        <p>
+          <Link to={toPrefix("config/")}>{t.browse}</Link> · <Link to={toPrefix("")}>{t.browseAll}</Link>
+        </p>
+      </Section>
       {(value === undefined || error !== undefined) && <Progress error={error} loadedAtMs={0} />}
       {value?.configs.length === 0 && prefix === "" ? (
         <EmptyState
@@ -118,7 +135,7 @@ function Overview(): JSX.Element {
 function ConfigTable({ rows }: { readonly rows: readonly ConfigRow[] }): JSX.Element {
   const t = text();
   return (
-    <div class="card">
+    <Section title={t.releases}>
       <DataTable
         caption={t.caption}
         rows={rows}
@@ -138,6 +155,6 @@ function ConfigTable({ rows }: { readonly rows: readonly ConfigRow[] }): JSX.Ele
           },
         ]}
       />
-    </div>
+    </Section>
   );
 }

@@ -1,8 +1,14 @@
 import type { JSX } from "preact";
 import type { Share } from "../../../shared/services.ts";
+import { texts } from "../../lib/language.ts";
 import { count } from "../../lib/number.ts";
 import { Badge } from "../../ui/page.tsx";
 import { TruncatedText } from "../../ui/truncated-text.tsx";
+
+const text = texts({
+  en: { instances: (n: number) => (n === 1 ? " (1 instance)" : ` (${count(n)} instances)`) },
+  zh: { instances: (n) => `（${count(n)} 个实例）` },
+});
 
 /** Shows versions or zones as badges, with instance counts if there is more than one value. */
 export function Shares({ shares }: { readonly shares: readonly Share[] }): JSX.Element {
@@ -11,7 +17,7 @@ export function Shares({ shares }: { readonly shares: readonly Share[] }): JSX.E
       {shares.map(({ name, count: n }) => (
         <Badge key={name}>
           <TruncatedText>{name}</TruncatedText>
-          {shares.length > 1 && ` × ${count(n)}`}
+          {shares.length > 1 && text().instances(n)}
         </Badge>
       ))}
     </span>
