@@ -1,6 +1,6 @@
 // Finds and starts a real PostgreSQL server.
 import { spawnSync } from "node:child_process";
-import { existsSync, readdirSync } from "node:fs";
+import { existsSync, readdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { freePorts } from "./free-ports.ts";
 import { launch, mustRun } from "./process.ts";
@@ -32,8 +32,14 @@ export const requiresPostgres = (): Requirement => ({
   skip: (findPostgres() === undefined || !canRunPostgres()) && "requires PostgreSQL, and user namespaces for root",
 });
 
-/** Starts a server with a new database in `dataDir`, which must be empty or missing. */
-export async function startPostgres(dataDir: string): Promise<AsyncDisposable & { readonly url: string }> {
+/**
+ * Starts a server with a new database in `dataDir`, which must be empty or missing.
+ * @param files Contents by name, such as `pg_hba.conf`, to write to `dataDir` before the server starts.
+ */
+export async function startPostgres(
+  dataDir: string,
+  files: Readonly<Record<string, string>> = {},
+): Promise<AsyncDisposable & { readonly url: string }> {
   const binDir = findPostgres();
   if (binDir === undefined) throw new Error("failed to find PostgreSQL: it is not installed; see docs/CONTRIBUTING.md");
   const commandOf = (name: string, ...args: string[]) => {
@@ -41,6 +47,7 @@ export async function startPostgres(dataDir: string): Promise<AsyncDisposable & 
     return [program!, rest] as const;
   };
   await mustRun(...commandOf("initdb", "--username=postgres", "--auth=trust", "--no-locale"));
+  for (const [name, text] of Object.entries(files)) writeFileSync(join(dataDir, name), text, { mode: 0o600 });
   const [port] = await freePorts(1);
   const flags = [
     "--listen_addresses=127.0.0.1",
