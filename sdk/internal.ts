@@ -12,7 +12,7 @@ export { toMs } from "./duration.ts";
 export { isDenied, LeaseLostError } from "./errors.ts";
 export { checkOptions } from "./internal/options.ts";
 export { ttlToMs } from "./internal/ttl.ts";
-export { decodeValue, encodeValue, isPromiseLike, validate } from "./keys/codec.ts";
+export { decodeValue, encodeValue, isPromiseLike, plainIssues, validate } from "./keys/codec.ts";
 export { prefixEnd } from "./keys/keys.ts";
 export { WireNamespace } from "./keys/wire-namespace.ts";
 export { createDeadlineSignal, type DeadlineSignal } from "./lease/deadline-signal.ts";

@@ -358,7 +358,10 @@ const rules: readonly Rule[] = [
     prefix: "sdk/",
     may: ["proto/gen/", "package:@grpc/grpc-js", "package:nice-grpc", "package:nice-grpc-common", "node:"],
   },
-  { prefix: "recipes/config/", may: ["sdk/index.ts", "sdk/internal/", "package:yaml", "node:"] },
+  {
+    prefix: "recipes/config/",
+    may: ["sdk/index.ts", "sdk/internal/", "package:@cfworker/json-schema", "package:yaml", "node:"],
+  },
   {
     prefix: "recipes/experimental/releases/",
     may: ["sdk/index.ts", "sdk/internal/", "package:@cfworker/json-schema", "package:jose", "node:"],
@@ -628,6 +631,7 @@ const systemTimeUsers: { readonly [prefix: string]: string } = {
   "recipes/service/signal-handler.ts": "times the signals of the real process",
   "recipes/service/stoppable.ts": "waits for the application's real connections",
   "recipes/experimental/releases/schema-threads.ts": "limits the CPU time of a worker thread",
+  "recipes/config/config-validator.ts": "a configuration without a live source has no client",
   "recipes/config/last-good.ts": "dates a real file",
   "recipes/registry/resolver/endpoint-cache.ts": "dates a real file",
   "recipes/experimental/telemetry/tracing.ts": "timestamps spans for OpenTelemetry",

@@ -8,6 +8,7 @@ import type { Timing } from "../internal/waiting.ts";
 import type { ConfigError, ConfigFallback } from "./config-error.ts";
 import { type ConfigTree, isTree, type Path, type PathPatterns, pathId, problemOf } from "./config-tree.ts";
 import { decodeText, parseDocument, parseValue, type SourceTexts } from "./config-value.ts";
+import { readVariables, type Variable } from "./config-variables.ts";
 
 /**
  * An entry of {@link ConfigOptions.sources}. Create one with {@link defaultsSource}, {@link fileSource},
@@ -38,6 +39,8 @@ export interface ConfigSourceState {
   readonly revision: bigint;
   /** Set if the values were parsed from text. */
   readonly texts?: SourceTexts | undefined;
+  /** Set if the names in `tree` are provisional, because they come from these variables. */
+  readonly variables?: readonly Variable[];
   /** Paths of decrypted values. */
   readonly secrets?: readonly Path[];
   /** What the `lastGood` file gets instead of `tree`; see {@link LiveConfigSource.restore}. */
@@ -201,10 +204,10 @@ const emptyState: ConfigSourceState = { tree: {}, problems: [], revision: noRevi
 
 /**
  * A source that reads environment variables. With the prefix `APP_`, `APP_HTTP__MAX_CONNECTIONS=5` becomes `{ http: {
- * maxConnections: 5 } }`: a double underscore separates path segments, and each segment is converted to camel case.
+ * maxConnections: 5 } }`: a double underscore separates path segments, and each segment matches the schema's name
+ * regardless of case and punctuation, so `APP_BASE_URL` sets `baseURL`.
  *
- * Values are parsed as JSON if possible and kept as strings otherwise. Numbers that would not round-trip, such as the
- * version `1.10`, stay strings. If the schema rejects a parsed value, its text is used, so `483920` can be a string.
+ * The schema also decides how a value is read: `1` can be a number, a string, a boolean or a list with one item.
  */
 export function envSource(options: {
   /** Only variables with this prefix are read. The prefix is removed from the path. */
@@ -217,18 +220,10 @@ export function envSource(options: {
     throw new InvalidArgumentError('missing envSource option "prefix": expected a string, such as "APP_"');
   }
   return staticSource("environment", () => {
-    const entries: [Path, string][] = [];
-    for (const [name, text] of Object.entries(options.variables ?? process.env)) {
-      if (text === undefined || !name.startsWith(options.prefix)) continue;
-      const path = name.slice(options.prefix.length).split("__").map(toCamelCase);
-      entries.push([path, text]);
-    }
-    return { ...treeOf(entries), revision: noRevision };
+    const variables = readVariables(options.variables ?? process.env, options.prefix);
+    return { ...treeOf(variables.map(({ path, text }) => [path, text])), variables, revision: noRevision };
   });
 }
-
-const toCamelCase = (name: string): string =>
-  name.toLowerCase().replace(/_+([^_])/g, (_, letter: string) => letter.toUpperCase());
 
 /** Builds a tree from paths and texts. Reports duplicate paths and paths that pass through another value. */
 export function treeOf(entries: readonly (readonly [Path, string])[]): Omit<ConfigSourceState, "revision"> {
@@ -237,7 +232,7 @@ export function treeOf(entries: readonly (readonly [Path, string])[]): Omit<Conf
   const problems: SourceProblem[] = [];
   for (const [path, text] of entries) {
     const value = parseValue(text);
-    if (typeof value !== "string") texts[pathId(path)] = text;
+    if (value !== text) texts[pathId(path)] = text;
     const problem = problemOf(path) ?? (place(tree, path, value) ? undefined : "conflicts with a parent or child key");
     if (problem !== undefined) problems.push({ path, message: problem });
   }

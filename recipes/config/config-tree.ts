@@ -190,6 +190,8 @@ const isText = (value: unknown): value is string | number => typeof value === "s
 
 /** Returns the strings and numbers in a secret: as they are, and as JSON and URLs escape them. */
 export function textsOf(secret: unknown): string[] {
+  // A list may have been written with commas, and its items may be too short to be recognized.
+  if (Array.isArray(secret) && secret.every(isText)) return [...secret, secret.join()].flatMap(textsOf);
   if (Array.isArray(secret) || isTree(secret)) return Object.values(secret).flatMap(textsOf);
   const text = isText(secret) ? String(secret) : "";
   if (text.length < minRedactedLength) return [];
@@ -209,6 +211,11 @@ export const quotesAny = (value: unknown, texts: readonly string[]): boolean =>
 /** Masks the secrets of `trees` where `text` quotes them. */
 export function redactText(text: string, trees: readonly unknown[], secrets: PathPatterns): string {
   const texts = trees.flatMap((tree) => secretTextsOf(tree, secrets));
+  return maskTexts(text, texts);
+}
+
+/** Masks the results of {@link secretTextsOf} where `text` quotes them. */
+export function maskTexts(text: string, texts: string[]): string {
   // `JSON.parse` quotes an excerpt of its input, which the search for whole secrets would miss.
   const rest = texts.length === 0 ? text : text.replace(/Unexpected token .* is not valid JSON/s, "invalid JSON");
   return texts

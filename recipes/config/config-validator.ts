@@ -1,23 +1,26 @@
 // Validates the merged sources of a configuration. It has no side effects, and its errors contain no secrets.
-import { CodecError, type StandardSchema } from "../../sdk/index.ts";
-import { validate } from "../../sdk/internal.ts";
+import type { StandardSchema } from "../../sdk/index.ts";
+import { systemClock } from "../../sdk/internal/clock.ts";
+import { plainIssues } from "../../sdk/internal.ts";
 import { reasonOf } from "../errors.ts";
+import { type BoundState, type Checked, ConfigBinder } from "./config-binder.ts";
 import { ConfigError, type ConfigIssue } from "./config-error.ts";
 import type { ConfigSourceState, SourceImplementation, SourceProblem } from "./config-sources.ts";
 import {
   type ConfigTree,
-  isWithin,
-  mergeTrees,
+  isTree,
+  maskTexts,
   type Path,
   type PathPatterns,
   pathId,
   pathText,
   redactText,
+  secretTextsOf,
   valueAt,
-  withValueAt,
 } from "./config-tree.ts";
-import { parseDocument } from "./config-value.ts";
+import { isServiceLink, variableName } from "./config-variables.ts";
 import type { SavedSource } from "./last-good.ts";
+import { hintsOf, SchemaNode } from "./schema-node.ts";
 
 /** A configuration source and its current status. */
 export interface Slot {
@@ -39,41 +42,55 @@ export interface Slot {
   saved?: ConfigSourceState | undefined;
 }
 
-type Checked<T> = { readonly value: T } | { readonly issues: readonly SourceProblem[] };
-
-/**
- * Every combination of this many ambiguous values is tried when an issue names only their parent, as a union's does.
- * If there are more, only the reading with all of them as numbers is.
- */
-const maxCombinedValues = 6;
+const maxUnreadNames = 20;
 
 export class ConfigValidator<T> {
   readonly #schema: StandardSchema;
   readonly #secrets: PathPatterns;
+  readonly #hints: object;
+  readonly #trees = new WeakMap<ConfigSourceState, ConfigTree>();
 
   constructor(schema: StandardSchema, secrets: PathPatterns) {
     this.#schema = schema;
     this.#secrets = secrets;
+    this.#hints = hintsOf(schema);
+  }
+
+  /** Returns the state's values under the names and readings of its last validation, even if that failed. */
+  treeOf(state: ConfigSourceState): ConfigTree {
+    return this.#trees.get(state) ?? state.tree;
   }
 
   /** Merges the states, later ones winning, and returns the schema's output or the reason for rejecting them. */
   async validate(
     slots: readonly Slot[],
     states: readonly (ConfigSourceState | undefined)[],
-  ): Promise<{ readonly value: T } | ConfigError> {
+  ): Promise<{ readonly value: T; readonly warnings: readonly string[] } | ConfigError> {
     const problem = this.#problemOf(slots, states);
     if (problem !== undefined) return problem;
     const all = states as readonly ConfigSourceState[];
-    const first = await this.#check(all);
-    const outcome = "issues" in first ? await this.#reinterpret([...all], first.issues) : first;
-    if ("value" in outcome) return outcome;
-    const merged = mergeTrees(all.map(({ tree }) => tree));
-    return ConfigError.of(
-      outcome.issues.map((issue) => ({
-        ...this.#hidden(issue, merged),
-        source: issue.path.length === 0 ? undefined : slots[supplierOf(all, issue.path)]?.source.name,
-      })),
-    );
+    const sources = slots.map(({ source }) => source);
+    const clock = sources.find((source) => source.kind === "live")?.timing?.clock ?? systemClock;
+    const outcome = await new ConfigBinder(new SchemaNode(this.#hints), all, clock).bind((input) => this.#check(input));
+    const { bound } = outcome;
+    for (const [index, state] of all.entries()) this.#trees.set(state, bound[index]!.tree);
+    const unread = bound.flatMap((state, index) => unreadNames(sources[index]!, state));
+    if ("value" in outcome)
+      return { value: outcome.value, warnings: unread.map((one) => ConfigError.of([one]).message) };
+    const secrets = [...all, ...bound].flatMap(({ tree }) => secretTextsOf(tree, this.#secrets));
+    const issues = outcome.issues.map(({ path, message }) => {
+      const index = path.length === 0 ? -1 : bound.findLastIndex(({ tree }) => valueAt(tree, path) !== undefined);
+      // The message about a secret may quote a part of it.
+      const text = path.length > 0 && this.#secrets.touches(path) ? "invalid value" : maskTexts(message, secrets);
+      return {
+        path: pathText(path),
+        message: text,
+        source: bound[index] && originOf(sources[index]!, bound[index], path),
+      };
+    });
+    // A misspelled name can explain a missing value, an invalid object, or a placeholder that was not overridden.
+    const isScalarOfLastSource = ({ path }: SourceProblem): boolean => !isTree(valueAt(bound.at(-1)?.tree, path) ?? {});
+    return ConfigError.of(outcome.issues.every(isScalarOfLastSource) ? issues : [...issues, ...unread]);
   }
 
   #problemOf(slots: readonly Slot[], states: readonly (ConfigSourceState | undefined)[]): ConfigError | undefined {
@@ -97,107 +114,45 @@ export class ConfigValidator<T> {
     return undefined;
   }
 
-  async #check(states: readonly ConfigSourceState[]): Promise<Checked<T>> {
+  async #check(input: unknown): Promise<Checked<T>> {
+    const standard = this.#schema["~standard"];
+    // By default Joi stops at the first issue, so each attempt would correct only one setting.
+    const options = standard.vendor === "joi" ? { libraryOptions: { abortEarly: false } } : undefined;
     try {
-      return { value: (await validate(this.#schema, mergeTrees(states.map(({ tree }) => tree)))) as T };
+      const result: Awaited<ReturnType<typeof standard.validate>> = await Reflect.apply(standard.validate, standard, [
+        input,
+        options,
+      ]);
+      return result.issues === undefined ? { value: result.value as T } : { issues: plainIssues(result.issues) };
     } catch (error) {
-      if (!(error instanceof CodecError) || error.issues === undefined) {
-        // The schema threw instead of reporting issues. Its message may contain a secret, so only the error name is
-        // used.
-        const message = `failed to validate configuration: the schema threw ${error instanceof Error ? error.name : typeof error}`;
-        return { issues: [{ path: [], message }] };
-      }
-      const { issues } = error;
-      return { issues };
+      // The message may contain a secret, so only the error name is used.
+      const message = `failed to validate configuration: the schema threw ${error instanceof Error ? error.name : typeof error}`;
+      return { issues: [{ path: [], message }] };
     }
-  }
-
-  /** Validates again with the other reading of each rejected value that was parsed from text. */
-  async #reinterpret(states: ConfigSourceState[], rejected: readonly SourceProblem[]): Promise<Checked<T>> {
-    /** The first issue of each value that was reread. */
-    const reread = new Map<string, SourceProblem>();
-    let issues = rejected;
-    for (;;) {
-      const { size } = reread;
-      for (const issue of issues) {
-        const isNew = !reread.has(pathId(issue.path));
-        if (isNew && (await useOtherReading(states, issue.path))) reread.set(pathId(issue.path), issue);
-      }
-      if (reread.size === size) break;
-      const outcome = await this.#check(states);
-      if ("value" in outcome) return outcome;
-      issues = outcome.issues;
-    }
-    for (const paths of combinationsToTry(states, issues, reread)) {
-      const attempt = [...states];
-      for (const path of paths) await useOtherReading(attempt, path);
-      const outcome = await this.#check(attempt);
-      if ("value" in outcome) return outcome;
-    }
-    // The value failed both as a parsed value and as a string. Report the first issue, unless it only asked for a
-    // string.
-    const relevant = issues.map((issue) => {
-      const first = reread.get(pathId(issue.path));
-      return first === undefined || /string/i.test(first.message) ? issue : first;
-    });
-    return { issues: [...new Set(relevant)] };
-  }
-
-  /** Replaces the message of an issue about a secret, because it may quote the value. */
-  #hidden({ path, message }: SourceProblem, values: ConfigTree): ConfigIssue {
-    const isSecret = this.#secrets.touches(path) && path.length > 0;
-    return { path: pathText(path), message: isSecret ? "invalid value" : redactText(message, [values], this.#secrets) };
   }
 }
 
-/** Returns the index of the state that supplies the value at `path`, or -1. */
-const supplierOf = (states: readonly ConfigSourceState[], path: Path): number =>
-  states.findLastIndex(({ tree }) => valueAt(tree, path) !== undefined);
-
-/**
- * An issue may name only the parent of ambiguous values, so it does not show which of them to read differently. Returns the
- * sets of paths to try, apart from those that were `reread` already.
- */
-function combinationsToTry(
-  states: readonly ConfigSourceState[],
-  issues: readonly SourceProblem[],
-  reread: ReadonlyMap<string, SourceProblem>,
-): Path[][] {
-  const ambiguous = states
-    .flatMap(({ texts = {} }) => Object.keys(texts).filter((id) => !reread.has(id)))
-    .map((id) => JSON.parse(id) as Path)
-    .filter((path) => issues.some((issue) => isWithin(path, issue.path)));
-  if (ambiguous.length > maxCombinedValues) {
-    const isText = (path: Path): boolean => typeof valueAt(states[supplierOf(states, path)]?.tree, path) === "string";
-    return [ambiguous.filter(isText)];
-  }
-  let subsets: Path[][] = [[]];
-  for (const path of ambiguous) subsets = [...subsets, ...subsets.map((subset) => [...subset, path])];
-  // The empty set is the reading that has just failed.
-  return subsets.slice(1);
+function originOf({ name }: SourceImplementation, { variables }: BoundState, path: Path): string {
+  const variable = path.map((_, depth) => variables.get(pathId(path.slice(0, depth + 1)))).findLast(Boolean);
+  if (variable === undefined) return name;
+  const remedy = isServiceLink(variable.text) ? "; if Kubernetes sets it, use enableServiceLinks: false" : "";
+  return `${name} variable ${variable.name}${remedy}`;
 }
 
-/**
- * Replaces a parsed value by its text, or a string by the number or the YAML document that it holds. Returns `false` if
- * the value has no other reading.
- */
-async function useOtherReading(states: ConfigSourceState[], path: Path): Promise<boolean> {
-  const index = supplierOf(states, path);
-  const state = states[index];
-  if (state?.texts === undefined) return false;
-  const value = valueAt(state.tree, path);
-  const text = state.texts[pathId(path)];
-  if (text !== undefined) {
-    states[index] = { ...state, tree: withValueAt(state.tree, path, typeof value === "string" ? Number(text) : text) };
-  } else {
-    if (typeof value !== "string" || !/:\s/.test(value)) return false;
-    const document = await parseDocument(value).catch(() => undefined);
-    if (document === undefined) return false;
-    const texts = { ...state.texts };
-    for (const [id, inner] of Object.entries(document.texts)) texts[pathId([...path, ...JSON.parse(id)])] = inner;
-    states[index] = { ...state, tree: withValueAt(state.tree, path, document.tree), texts };
-  }
-  return true;
+function unreadNames(source: SourceImplementation, state: BoundState): ConfigIssue[] {
+  const prefix = state.variables.get(pathId([]))?.prefix;
+  // Without a prefix, most variables belong to other programs.
+  const unread = state.undeclared.filter(
+    ([node, name]) => node.ignores(name) && (prefix !== "" || node.path.length > 0),
+  );
+  return unread.slice(0, maxUnreadNames).map(([node, name]) => {
+    const [path, nearest] = [[...node.path, name], node.nearest(name)];
+    let meant = nearest && pathText(nearest);
+    if (source.kind === "live" && typeof source.location?.range === "object") meant = nearest?.join("/");
+    if (nearest && state.variables.has(pathId(path))) meant = variableName(prefix!, nearest);
+    const message = `the schema does not read this setting; ${meant ? `did you mean ${meant}?` : "remove or declare it"}`;
+    return { path: pathText(path), message, source: originOf(source, state, path) };
+  });
 }
 
 function describeUnavailable({ source, lastError }: Slot): string {

@@ -2,16 +2,7 @@
 import { isUtf8 } from "node:buffer";
 import { reasonOf } from "../errors.ts";
 import { ConfigError } from "./config-error.ts";
-import {
-  type ConfigTree,
-  findPaths,
-  isTree,
-  type Path,
-  pathId,
-  pathText,
-  valueAt,
-  withValueAt,
-} from "./config-tree.ts";
+import { type ConfigTree, findPaths, isTree, type Path, pathId, pathText, valueAt } from "./config-tree.ts";
 import {
   describeDuplicateKey,
   describeEnvFile,
@@ -23,7 +14,8 @@ import {
 
 /**
  * The other reading of values that were parsed from text, by `pathId`. Text does not say whether `483920` is a number
- * or a password, so the schema decides. The entry of a string holds a number, and any other entry the source text.
+ * or a password, so the schema decides. An entry holds the source text, except that a string in a document has the
+ * number that it spells. A string without an entry is its own text. `lastGood` files store this format.
  */
 export interface SourceTexts {
   readonly [pathId: string]: string;
@@ -63,6 +55,8 @@ function isOutOfRange(token: string): boolean {
  * that do not round-trip stay strings: `1.10` may be a version, `007` a name and `1e5` part of a hash.
  */
 export function parseValue(text: string): unknown {
+  // A failure of `JSON.parse` is slow.
+  if (!/^\s*([-\d"[{]|true|false|null)/.test(text)) return text;
   let value: unknown;
   try {
     value = parseJson(text);
@@ -72,6 +66,27 @@ export function parseValue(text: string): unknown {
   }
   const isNumber = /^\s*-?\d/.test(text);
   return isNumber && String(value) !== text.trim() ? text : value;
+}
+
+/** Stands for the YAML mapping in a text, which is only parsed if that reading is chosen. */
+export const yamlMapping: ConfigTree = Object.freeze({});
+
+/** Returns what a parsed value may mean, in order of preference. `entry` is its entry in {@link SourceTexts}. */
+export function readingsOf(parsed: unknown, entry: string | undefined): readonly unknown[] {
+  const isSpelledNumber = typeof parsed === "string" && entry !== undefined && !entry.includes('"');
+  const text = isSpelledNumber ? parsed : (entry ?? String(parsed));
+  const word = text.trim();
+  const readings = new Set([parsed, text]);
+  if (/^["[{]/.test(word)) return [...readings];
+  const isDecimal = /^[+-]?(\d+(\.\d*)?|\.\d+)(e[+-]?\d+)?$/i.test(word) && !isOutOfRange(word.replace(/^\+/, ""));
+  if (isDecimal || isSpelledNumber) readings.add(Number(entry ?? word));
+  if (/^(true|1|yes|on)$/i.test(word)) readings.add(true);
+  if (/^(false|0|no|off)$/i.test(word)) readings.add(false);
+  if (/:\s/.test(text)) readings.add(yamlMapping);
+  // Several lines without commas are a list in another syntax, not a single item.
+  const items = word === "" ? [] : word.split(",").map((item) => item.trim());
+  if (!items.some((item) => item.includes("\n"))) readings.add(items);
+  return [...readings];
 }
 
 /** A document read twice: with the types of its format, and with its unquoted scalars as text. */
@@ -175,11 +190,11 @@ const isLossy = ({ text, value }: Scalar): boolean => String(value) !== text && 
  * schema rejects that.
  */
 export async function parseDocument(source: string): Promise<ParsedDocument> {
-  let { tree, scalars } = await readDocument(source);
+  const { tree, scalars } = await readDocument(source);
   const texts: Record<string, string> = {};
   for (const scalar of scalars) {
     const isText = typeof scalar.value === "number" && isLossy(scalar);
-    if (isText) tree = withValueAt(tree, scalar.path, scalar.text);
+    if (isText) Reflect.set(valueAt(tree, scalar.path.slice(0, -1)) as object, scalar.path.at(-1)!, scalar.text);
     texts[pathId(scalar.path)] = isText ? String(scalar.value) : scalar.text;
   }
   return { tree, texts };

@@ -523,7 +523,7 @@ export class Config<T>
     // `apply` may have failed only because the process is shutting down, which says nothing about the state.
     if (this.#isClosed || this.#slots.some(({ state }) => state === undefined)) return;
     const { schema, secrets = [] } = this.#options;
-    const trees = this.#slots.map(({ state }) => state!.tree);
+    const trees = this.#slots.map(({ state }) => this.#validator.treeOf(state!));
     const redact = (text: string): string => this.#redact(text);
     const warn = this.#warn;
     const handled = [...this.#feeds].map(([at, feed]) => {
@@ -536,15 +536,18 @@ export class Config<T>
 
   /** A message may quote a secret of the latest state or of the one in effect, before or after the schema's changes. */
   #redact(text: string, ...more: readonly unknown[]): string {
-    const trees = this.#slots.flatMap(({ state, inEffect }) => [state?.tree, inEffect?.tree]);
+    const trees = this.#slots
+      .flatMap(({ state, inEffect }) => [state, inEffect])
+      .map((state) => state && this.#validator.treeOf(state));
     return redactText(text, [...trees, this.#current, ...more], this.#secrets);
   }
 
   /** A schema can move a secret to another path, or build a connection string from it. */
   #followSecrets(states: readonly (ConfigSourceState | undefined)[], output: unknown): void {
-    const texts = states.flatMap((state) => secretTextsOf(state?.tree, this.#secrets));
+    const texts = states.flatMap((state) => secretTextsOf(state && this.#validator.treeOf(state), this.#secrets));
     const isMoved = (value: unknown, path: Path): boolean =>
-      quotesAny(value, texts) && states.every((state) => valueAt(state?.tree, path) !== value);
+      quotesAny(value, texts) &&
+      states.every((state) => valueAt(state && this.#validator.treeOf(state), path) !== value);
     if (texts.length > 0) for (const path of findPaths(output, isMoved)) this.#secrets.add(path);
   }
 
@@ -567,7 +570,7 @@ export class Config<T>
     } catch (error) {
       this.#abandoning.signal.throwIfAborted();
       // The error is not kept as the cause, because its message may contain a secret.
-      const trees = states.map((state) => state?.tree);
+      const trees = states.map((state) => state && this.#validator.treeOf(state));
       return ConfigError.of([{ path: "", message: this.#redact(reasonOf(error), next, ...trees) }]);
     }
     this.#current = next;

@@ -116,7 +116,7 @@ function hint(name: string, known: readonly string[]): string {
 }
 
 /** Whether the two names differ only in one run of at most two characters (one, for short names). */
-function isTypo(a: string, b: string): boolean {
+export function isTypo(a: string, b: string): boolean {
   const shorter = Math.min(a.length, b.length);
   let common = 0;
   while (common < shorter && a[common] === b[common]) common++;

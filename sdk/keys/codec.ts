@@ -109,12 +109,16 @@ export function validate<Output>(schema: StandardSchema<unknown, Output>, value:
   return result instanceof Promise ? result.then(outputOf) : outputOf(result);
 }
 
-function outputOf<Output>(result: StandardResult<Output>): Output {
-  if (result.issues === undefined) return result.value;
-  const issues = result.issues.map(({ path = [], message }) => ({
-    path: path.map((step) => String(typeof step === "object" ? step.key : step)),
+/** Converts issues to plain objects and arrays, with paths of strings. ArkType uses subclasses of `Array`. */
+export const plainIssues = (issues: readonly StandardIssue[]) =>
+  Array.from(issues, ({ path = [], message }) => ({
+    path: Array.from(path, (step) => String(typeof step === "object" ? step.key : step)),
     message,
   }));
+
+function outputOf<Output>(result: StandardResult<Output>): Output {
+  if (result.issues === undefined) return result.value;
+  const issues = plainIssues(result.issues);
   const texts = issues.map(({ path, message }) => (path.length === 0 ? message : `${path.join(".")}: ${message}`));
   throw new CodecError(`schema validation failed: ${texts.join("; ")}`, { issues });
 }

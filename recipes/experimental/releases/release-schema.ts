@@ -2,21 +2,13 @@
 import type { Schema } from "@cfworker/json-schema";
 import type { StandardSchema } from "../../../sdk/index.ts";
 import { type ConfigTree, findPaths, isTree, mergeTrees, type Path } from "../../config/config-tree.ts";
-
-/** The part of Standard JSON Schema (https://standardschema.dev/json-schema) that is used. */
-interface JsonSchemaExport {
-  readonly jsonSchema?: { input(options: { target: string; libraryOptions: object }): object };
-}
+import { isZodPreprocessor, jsonSchemaOf } from "../../config/json-schema.ts";
 
 const exported = new WeakMap<StandardSchema, object>();
 
 /** Returns the JSON Schema of the schema's input, or `undefined` if its library has no export. The library may throw. */
 export function exportJsonSchema(schema: StandardSchema): object | undefined {
-  // Zod and Valibot then accept anything for types that JSON Schema cannot express, instead of throwing.
-  const libraryOptions = { unrepresentable: "any", errorMode: "ignore", override: loosenZodExport };
-  const { jsonSchema } = schema["~standard"] as JsonSchemaExport;
-  const result =
-    exported.get(schema) ?? withoutDefaults(jsonSchema?.input({ target: "draft-2020-12", libraryOptions }));
+  const result = exported.get(schema) ?? withoutDefaults(jsonSchemaOf(schema, loosenZodExport));
   if (result !== undefined) exported.set(schema, result);
   return result;
 }
@@ -43,7 +35,6 @@ interface ZodInternals {
       readonly check?: string;
       readonly checks?: readonly ZodInternals[];
       readonly pattern?: RegExp;
-      readonly in?: ZodInternals;
     };
   };
 }
@@ -60,7 +51,7 @@ function loosenZodExport({ zodSchema, jsonSchema }: { readonly zodSchema: unknow
     for (const keyword of keywords) delete jsonSchema[keyword];
   };
   // The rules of `preprocess`, `trim` and `toLowerCase` apply to the converted value.
-  if (def.in?._zod?.def?.type === "transform") drop(...Object.keys(jsonSchema));
+  if (isZodPreprocessor(zodSchema)) drop(...Object.keys(jsonSchema));
   if (parts.some((part) => part?.check === "overwrite")) drop("pattern", "allOf", "format", "minLength", "maxLength");
   // A pattern loses its flags, so `/^eu-/i` would reject "EU-west".
   if (parts.some((part) => /[ims]/.test(part?.pattern?.flags ?? ""))) drop("pattern", "allOf");

@@ -3,6 +3,7 @@
 import { isDeepStrictEqual } from "node:util";
 import { type OutputUnit, type Schema, Validator } from "@cfworker/json-schema";
 import { type ConfigTree, isTree, type Path, valueAt, withValueAt } from "../../config/config-tree.ts";
+import { branchesOf, childrenOf, compilePattern, parsePointer } from "../../config/json-schema.ts";
 import type { Requirements } from "./release-layout.ts";
 
 export interface SchemaProblem {
@@ -48,18 +49,6 @@ export function checkSchema({ jsonSchema, below, above }: Requirements, job: Sch
   }
 }
 
-/** Returns `schemas` and the subschemas that apply to the same value. */
-function branchesOf(schemas: readonly unknown[], root: Schema): Schema[] {
-  const branches = new Set(schemas.filter(isTree) as Schema[]);
-  // A set's iterator also visits what is added meanwhile, and each schema once.
-  for (const { $ref, allOf, anyOf, oneOf, then, else: otherwise, dependentSchemas } of branches) {
-    const target = $ref?.startsWith("#") ? valueAt(root, parsePointer($ref)) : undefined;
-    const parts = [target, allOf, anyOf, oneOf, then, otherwise, Object.values(dependentSchemas ?? {})].flat();
-    for (const part of parts.filter(isTree)) branches.add(part as Schema);
-  }
-  return [...branches];
-}
-
 /** Returns whether the last name of the path is a listed property. A map accepts any name, including a misspelled one. */
 function isNamed([name = "", ...rest]: Path, schemas: readonly unknown[], root: Schema): boolean {
   const branches = branchesOf(schemas, root);
@@ -80,18 +69,6 @@ function unknownKeysOf(value: unknown, schemas: readonly unknown[], root: Schema
   });
 }
 
-function childrenOf(schema: Schema, name: string, isArray: boolean): unknown[] {
-  const patterns = Object.entries(schema.patternProperties ?? {});
-  const named = isArray
-    ? [valueAt(schema.prefixItems, [name])]
-    : [
-        valueAt(schema.properties, [name]),
-        ...patterns.map(([text, child]) => new RegExp(text, "u").test(name) && child),
-      ];
-  const others = isArray ? [schema.items] : [schema.additionalProperties, schema.unevaluatedProperties];
-  return (named.some(Boolean) ? named : others).filter(Boolean);
-}
-
 /** Returns whether `values` hides what a lower source has at `path`: it sets the path, or replaces one of its parents. */
 function isOverridden(values: ConfigTree, path: Path): boolean {
   if (valueAt(values, path) !== undefined) return true;
@@ -99,18 +76,9 @@ function isOverridden(values: ConfigTree, path: Path): boolean {
   return parents.some((parent) => parent !== undefined && !isTree(parent));
 }
 
-/** The validator compiles patterns with the flag `u`, which rejects escapes that are common without it, such as `\_`. */
-function dropForeignPatterns(name: string, value: unknown): unknown {
-  if (name !== "pattern" || typeof value !== "string") return value;
-  try {
-    new RegExp(value, "u");
-    return value;
-  } catch {
-    // The pattern is not valid with the `u` flag, which the validator uses. The instances still check it with their own
-    // schema.
-    return undefined;
-  }
-}
+/** The instances still check such a pattern with their own schema. */
+const dropForeignPatterns = (name: string, value: unknown): unknown =>
+  name === "pattern" && typeof value === "string" && compilePattern(value) === undefined ? undefined : value;
 
 /** Returns a schema that accepts any value at `paths`. Filtering the errors instead would fail for unions. */
 function relax(schema: Schema, paths: readonly Path[], root: Schema): Schema {
@@ -136,12 +104,6 @@ function relax(schema: Schema, paths: readonly Path[], root: Schema): Schema {
   }
   return result;
 }
-
-const parsePointer = (pointer: string): Path =>
-  pointer
-    .split("/")
-    .slice(1)
-    .map((name) => decodeURIComponent(name).replaceAll("~1", "/").replaceAll("~0", "~"));
 
 /** Keywords whose errors only announce the errors of their subschemas. */
 const wrappers = /^(\$ref|allOf|anyOf|if|properties|patternProperties|additionalProperties|items|prefixItems)$/;

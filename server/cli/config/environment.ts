@@ -1,5 +1,6 @@
 // Converts configuration values to environment variables for `config exec`. The names are those that `envSource` reads.
 import { isTree, pathText } from "../../../recipes/config/config-tree.ts";
+import { variableName } from "../../../recipes/config/config-variables.ts";
 import type { ConfigTree } from "../../../recipes/index.ts";
 
 /** Linux's limit for one `NAME=value` string, including its terminator (MAX_ARG_STRLEN). */
@@ -18,7 +19,7 @@ export function toVariables(values: ConfigTree, prefix: string): Record<string, 
       return;
     }
     if (value === null) return;
-    const [name, path] = [prefix + segments.map(toSnakeCase).join("__"), pathText(segments)];
+    const [name, path] = [variableName(prefix, segments), pathText(segments)];
     const text = typeof value === "string" ? value : JSON.stringify(value);
     const other = variables.get(name);
     if (other !== undefined) throw new Error(`${other.path} and ${path} both map to the variable ${name}`);
@@ -31,9 +32,3 @@ export function toVariables(values: ConfigTree, prefix: string): Record<string, 
   visit(values, []);
   return Object.fromEntries([...variables].map(([name, { text }]) => [name, text]));
 }
-
-const toSnakeCase = (segment: string): string =>
-  segment
-    .replace(/([a-z\d])([A-Z])/g, "$1_$2")
-    .replace(/\W/g, "_")
-    .toUpperCase();

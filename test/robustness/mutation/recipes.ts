@@ -68,6 +68,22 @@ export const recipeMutants: readonly RecipeMutant[] = [
     killedBy: ["warnings", "QuorateConfigWarning: failed to select"],
   },
   {
+    name: "recipes/secret-in-renamed-variable",
+    description: "A secret is not masked if the schema spells its variable differently.",
+    file: "recipes/config/config-validator.ts",
+    line: "this.#trees.get(state) ?? state.tree",
+    broken: "state.tree",
+    killedBy: ["config-binding", "a secret is masked under every name and reading"],
+  },
+  {
+    name: "recipes/reading-ignores-type",
+    description: "A coercing schema gets the text False, and turns it into true.",
+    file: "recipes/config/schema-node.ts",
+    line: "return fitting;",
+    broken: "return readings;",
+    killedBy: ["config-binding", "layers of text load as the values that they spell"],
+  },
+  {
     name: "recipes/watch-never-yields",
     description: "A backlog of watch events blocks the event loop.",
     file: "sdk/internal/time-slice.ts",

@@ -1,0 +1,197 @@
+// Chooses the name of each variable and the reading of each text, so that a configuration satisfies its schema.
+import type { Clock } from "../../sdk/internal/clock.ts";
+import { yieldIfBusy } from "../../sdk/internal/time-slice.ts";
+import { type ConfigSourceState, type SourceProblem, treeOf } from "./config-sources.ts";
+import { type ConfigTree, isTree, mergeTrees, type Path, pathId, valueAt } from "./config-tree.ts";
+import { parseDocument, readingsOf, type SourceTexts, yamlMapping } from "./config-value.ts";
+import type { Variable } from "./config-variables.ts";
+import type { SchemaNode } from "./schema-node.ts";
+
+export type Checked<T> = { readonly value: T } | { readonly issues: readonly SourceProblem[] };
+
+/** A state under the chosen names and readings. */
+export interface BoundState {
+  tree: ConfigTree;
+  /** The variable that supplies each path or one below it, by `pathId`. */
+  readonly variables: Map<string, Variable>;
+  /** The names that the schema was not known to declare, each with its parent. */
+  readonly undeclared: [parent: SchemaNode, name: string][];
+  readonly problems: SourceProblem[];
+}
+
+/** A value that was written as text, and the index of the reading to try. */
+interface Choice {
+  readonly id: string;
+  readonly readings: readonly unknown[];
+  index: number;
+}
+
+/** Independent settings advance in the same attempt, so this limits only the combinations below one issue. */
+const maxAttempts = 64;
+/** Deeper values keep their first reading. The cost of a value grows with the length of its path. */
+const maxDepth = 64;
+
+/** Binds one list of states. It is never reused, so that a running instance gets what a new one would load. */
+export class ConfigBinder {
+  readonly #root: SchemaNode;
+  readonly #states: readonly ConfigSourceState[];
+  readonly #clock: Clock;
+  /** By the index of the state, the path and the text. */
+  readonly #choices = new Map<string, Choice>();
+  /** The values of the current attempt that have several readings. */
+  #ambiguous: [node: SchemaNode, layer: number, choice: Choice][] = [];
+  readonly #searches = new Map<string, Iterator<void>>();
+  /** The names that matched each part of each variable in the current attempt. */
+  #matches: [parent: SchemaNode, part: string, names: readonly string[] | undefined][] = [];
+  #bound: readonly BoundState[] = [];
+  /** Set once a name turns up that the JSON Schema does not declare. */
+  #needsReads = false;
+
+  constructor(root: SchemaNode, states: readonly ConfigSourceState[], clock: Clock) {
+    this.#root = root;
+    this.#states = states;
+    this.#clock = clock;
+  }
+
+  /** Returns the first attempt that passes `check`, or else the earliest one with the fewest issues. */
+  async bind<T>(
+    check: (input: unknown) => Promise<Checked<T>>,
+  ): Promise<Checked<T> & { bound: readonly BoundState[] }> {
+    let best: { issues: readonly SourceProblem[]; bound: readonly BoundState[] } | undefined;
+    for (let attempt = 1; attempt <= maxAttempts; attempt++) {
+      const bound = await this.#bindStates();
+      const input = mergeTrees(bound.map(({ tree }) => tree));
+      // Only the reads count: the output may contain proxies, and some schemas throw on them.
+      if (this.#needsReads) await check(this.#root.observe(input));
+      // The reads, or a later source, may have revealed the name of a variable.
+      if (this.#matches.some(([node, part, names]) => node.matching(part) !== names)) continue;
+      const problems = bound.flatMap((state) => state.problems);
+      if (problems.length > 0) return { issues: problems, bound };
+      const outcome = { ...(await check(input)), bound };
+      if ("value" in outcome) return outcome;
+      if (best === undefined || costOf(outcome.issues) < costOf(best.issues)) best = outcome;
+      if (!this.#advance(outcome.issues)) break;
+    }
+    const message = `failed to match the variables to the schema in ${maxAttempts} attempts; use a document instead`;
+    return best ?? { issues: [{ path: [], message }], bound: this.#bound };
+  }
+
+  async #bindStates(): Promise<readonly BoundState[]> {
+    this.#ambiguous = [];
+    this.#matches = [];
+    this.#bound = this.#states.map(({ tree }) => ({ tree, variables: new Map(), undeclared: [], problems: [] }));
+    for (const [index, state] of this.#states.entries()) {
+      const bound = this.#bound[index]!;
+      const { tree, texts } = state.variables ? this.#nameVariables(state.variables, bound) : state;
+      bound.tree = (await this.#bindValue(tree, this.#root, index, texts, [])) as ConfigTree;
+    }
+    return this.#bound;
+  }
+
+  #nameVariables(variables: readonly Variable[], bound: BoundState): Omit<ConfigSourceState, "revision"> {
+    const entries: [Path, string][] = [];
+    for (const variable of variables) {
+      const node = this.#nodeOf(variable, bound.problems);
+      this.#needsReads ||= !node.isDescribed;
+      if (variable.isInjected && !this.#root.declared.has(node.path[0]!)) continue;
+      for (const { path } of node.lineage) bound.variables.set(pathId(path), variable);
+      entries.push([node.path, variable.text]);
+    }
+    const named = treeOf(entries.sort(([a], [b]) => a.length - b.length));
+    for (const { path } of named.problems) bound.problems.push({ path, message: "conflicts with another variable" });
+    return named;
+  }
+
+  #nodeOf({ name, path }: Variable, problems: SourceProblem[]): SchemaNode {
+    return path.reduce((node, part) => {
+      this.#matches.push([node, part, node.matching(part)]);
+      const matches = node.matching(part) ?? [part];
+      if (matches.length > 1) {
+        const message = `failed to read ${name}: it matches ${matches.join(" and ")}; rename one, or use another source`;
+        problems.push({ path: [], message });
+      }
+      return node.child(matches[0]!);
+    }, this.#root);
+  }
+
+  /** `path` locates the value in `texts`. It differs from that of `node` inside a key that holds a document. */
+  async #bindValue(
+    parsed: unknown,
+    node: SchemaNode,
+    layer: number,
+    texts: SourceTexts | undefined,
+    path: Path,
+  ): Promise<unknown> {
+    const value = texts === undefined ? parsed : this.#read(parsed, texts[pathId(path)], node, layer);
+    if (value === yamlMapping) {
+      // Malformed YAML stays text, which the schema then rejects.
+      const document = await parseDocument(parsed as string).catch(() => undefined);
+      return document ? this.#bindValue(document.tree, node, layer, document.texts, []) : parsed;
+    }
+    if ((!isTree(value) && !Array.isArray(value)) || node.path.length >= maxDepth) return value;
+    const entries: [string, unknown][] = [];
+    for (const [name, inner] of Object.entries(value)) {
+      await yieldIfBusy(this.#clock);
+      if (isTree(value) && inner !== undefined && !node.declared.has(name)) {
+        this.#needsReads = true;
+        this.#bound[layer]!.undeclared.push([node, name]);
+        if (!this.#bound[layer]!.variables.has(pathId([...node.path, name]))) node.supplied.add(name);
+      }
+      entries.push([name, await this.#bindValue(inner, node.child(name), layer, texts, [...path, name])]);
+    }
+    return Array.isArray(value) ? entries.map(([, item]) => item) : Object.fromEntries(entries);
+  }
+
+  #read(parsed: unknown, text: string | undefined, node: SchemaNode, layer: number): unknown {
+    if (text === undefined && typeof parsed !== "string") return parsed;
+    const id = JSON.stringify([layer, node.path, parsed]);
+    const choice = this.#choices.get(id) ?? { id, readings: node.select(readingsOf(parsed, text)), index: 0 };
+    this.#choices.set(id, choice);
+    if (choice.readings.length > 1) this.#ambiguous.push([node, layer, choice]);
+    return choice.readings[choice.index];
+  }
+
+  /**
+   * For each issue, selects the next combination of the readings at or below its path. Once those are exhausted, the
+   * search moves to the parent, because a union may blame the wrong value. Returns `false` if nothing is left to try.
+   */
+  #advance(issues: readonly SourceProblem[]): boolean {
+    const blamed = new Set(issues.map(({ path }) => path.reduce((node, name) => node.child(name), this.#root)));
+    const nodes = [...blamed].flatMap(({ lineage }) => lineage).sort((a, b) => b.path.length - a.path.length);
+    const groups = new Map(nodes.map((node) => [node, [] as Choice[]]));
+    for (const [{ lineage }, layer, choice] of this.#ambiguous) {
+      // The readings of a value that a later source replaces would only use up attempts.
+      const later = this.#bound.slice(layer + 1).flatMap(({ tree }) => lineage.map(({ path }) => valueAt(tree, path)));
+      if (later.some((value) => value !== undefined && !isTree(value))) continue;
+      for (const node of lineage) groups.get(node)?.push(choice);
+    }
+    const changed = new Set<SchemaNode>();
+    for (const [node, choices] of groups) {
+      // The search of so large a parent would only delay the rejection.
+      if (!blamed.has(node) && choices.length > maxAttempts) continue;
+      // A list, a document or a renamed variable changes the choices, which starts another search.
+      const id = `${pathId(node.path)}${choices.map((choice) => choice.id)}`;
+      if (!this.#searches.has(id)) this.#searches.set(id, combine(choices));
+      if (!changed.has(node) && !this.#searches.get(id)!.next().done) for (const one of node.lineage) changed.add(one);
+    }
+    return changed.size > 0;
+  }
+}
+
+/** A wrong type may be due to the reading, so an issue such as "too small" is the better one to report. */
+const costOf = (issues: readonly SourceProblem[]): number =>
+  issues.length +
+  issues.filter(({ message }) => /expected \w+(,| but) received/i.test(message)).length / (issues.length + 1);
+
+/** Selects each combination in turn. Lists come last: almost any text could be one, which would use up the attempts. */
+function* combine(choices: readonly Choice[]): Generator<void> {
+  for (const withLists of [false, true]) {
+    const sizes = choices.map(({ readings }) => readings.length - Number(!withLists && Array.isArray(readings.at(-1))));
+    const count = sizes.reduce((product, size) => product * size, 1);
+    for (let combination = 1; combination < count; combination++) {
+      let rest = combination;
+      for (const [at, size] of sizes.entries()) [choices[at]!.index, rest] = [rest % size, Math.floor(rest / size)];
+      yield;
+    }
+  }
+}

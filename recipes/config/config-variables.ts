@@ -1,0 +1,44 @@
+// The names of environment variables, for `envSource` and `quorate config exec`.
+import type { Path } from "./config-tree.ts";
+
+export interface Variable {
+  readonly name: string;
+  readonly prefix: string;
+  /** The path if neither the schema nor another source spells it differently. */
+  readonly path: Path;
+  readonly text: string;
+  /** Set by Kubernetes for a Service, so it is a setting only if the schema declares it. */
+  readonly isInjected: boolean;
+}
+
+const isMixedCase = (name: string): boolean => /^(?=.*[a-z])(?=.*[A-Z])\w+$/.test(name);
+
+const toCamelCase = (name: string): string =>
+  name.toLowerCase().replace(/_+([^_])/g, (_, letter: string) => letter.toUpperCase());
+
+function toVariablePart(name: string): string {
+  const words = name.replace(/([a-z\d])([A-Z])/g, "$1_$2").replace(/\W/g, "_");
+  return isMixedCase(name) && toCamelCase(words) !== name ? name : words.toUpperCase();
+}
+
+/** `timeoutMs` becomes `TIMEOUT_MS`. A name such as `AcmeCorp` keeps its case, which could not be restored. */
+export const variableName = (prefix: string, path: Path): string => prefix + path.map(toVariablePart).join("__");
+
+/** The form of `SHOP_PORT`, which Kubernetes sets for a Service named `shop`. */
+export const isServiceLink = (text = ""): boolean => /^(tcp|udp|sctp):\/\/[\da-f.:[\]]+:\d+$/.test(text);
+
+const linkedService = (name: string) => /^(.+)_PORT(_\d+_(TCP|UDP|SCTP))?$/.exec(name)?.[1];
+const serviceOf = (name: string) => /^(.+)_(SERVICE_(HOST|PORT\w*)|PORT_\d+_(TCP|UDP|SCTP)_\w+)$/.exec(name)?.[1];
+
+/** Returns the variables with the prefix, without the links of Kubernetes Services. */
+export function readVariables(all: { readonly [name: string]: string | undefined }, prefix: string): Variable[] {
+  const names = Object.keys(all).filter((name) => name.startsWith(prefix) && all[name] !== undefined);
+  const isLink = (name: string) => isServiceLink(all[name]) && `${linkedService(name)}_SERVICE_HOST` in all;
+  const services = new Set(names.filter(isLink).map(linkedService));
+  const settings = names.filter((name) => !isLink(name));
+  return settings.sort().map((name) => {
+    const parts = name.slice(prefix.length).split("__");
+    const path = parts.map((part) => (isMixedCase(part) ? part : toCamelCase(part)));
+    return { name, prefix, path, text: all[name]!, isInjected: services.has(serviceOf(name)) };
+  });
+}
