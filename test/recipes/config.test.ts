@@ -488,6 +488,17 @@ eachTarget((world) => {
     assert.deepEqual([config.current.http.port, config.fallback?.kind], [7, "lastGood"]);
   });
 
+  test("a key that the schema does not read causes one warning, however many updates follow", async () => {
+    const [client, prefix, logger] = [await world.connect(), world.prefix(), memoryLogger()];
+    const sources = [defaultsSource({ http: { port: 1 } }), clusterSource(client, { prefix })];
+    await using config = await loadConfig({ schema, sources, logger });
+    for (const [key, value] of Object.entries({ "http/timeoutMS": "5", "http/port": "2", "http.timeoutMs": "5" })) {
+      const { revision } = await client.kv.put(prefix + key, value);
+      await waitFor("the update", () => config.revision === revision);
+    }
+    assert.equal(logger.lines.filter((line) => line.includes("did you mean http/timeoutMs?")).length, 2);
+  });
+
   test("reload() reads files and environment again", async () => {
     const client = await world.connect();
     const prefix = world.prefix();
