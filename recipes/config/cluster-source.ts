@@ -217,8 +217,7 @@ async function stateOf(watched: WatchedRange, values: Values, revision: bigint):
 
 async function parseKey(values: ReadonlyMap<string, Uint8Array>): Promise<Omit<ConfigSourceState, "revision">> {
   const [value] = values.values();
-  if (value === undefined) return { tree: {}, problems: [] };
-  const text = textOf(value);
+  const text = textOf(value!);
   if (text === undefined) return { tree: {}, problems: [{ path: [], message: "expected UTF-8 text" }] };
   try {
     return { ...(await parseDocument(text)), problems: [] };

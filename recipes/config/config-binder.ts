@@ -122,7 +122,7 @@ export class ConfigBinder {
     texts: SourceTexts | undefined,
     path: Path,
   ): Promise<unknown> {
-    const value = texts === undefined ? parsed : this.#read(parsed, texts[pathId(path)], node, layer);
+    const value = texts === undefined ? parsed : await this.#read(parsed, texts[pathId(path)], node, layer);
     if (value === yamlMapping) {
       // Malformed YAML stays text, which the schema then rejects.
       const document = await parseDocument(parsed as string).catch(() => undefined);
@@ -142,22 +142,26 @@ export class ConfigBinder {
     return Array.isArray(value) ? entries.map(([, item]) => item) : Object.fromEntries(entries);
   }
 
-  #read(parsed: unknown, text: string | undefined, node: SchemaNode, layer: number): unknown {
+  async #read(parsed: unknown, text: string | undefined, node: SchemaNode, layer: number): Promise<unknown> {
     if (text === undefined && typeof parsed !== "string") return parsed;
     const id = JSON.stringify([layer, node.path, parsed]);
-    const choice = this.#choices.get(id) ?? { id, readings: node.select(readingsOf(parsed, text)), index: 0 };
-    this.#choices.set(id, choice);
+    if (!this.#choices.has(id)) {
+      const readings = await node.select(readingsOf(parsed, text, this.#states[layer]!.isDocument));
+      this.#choices.set(id, { id, readings, index: 0 });
+    }
+    const choice = this.#choices.get(id)!;
     if (choice.readings.length > 1) this.#ambiguous.push([node, layer, choice]);
     return choice.readings[choice.index];
   }
 
   /**
    * For each issue, selects the next combination of the readings at or below its path. Once those are exhausted, the
-   * search moves to the parent, because a union may blame the wrong value. Returns `false` if nothing is left to try.
+   * search moves to an enclosing union, which may blame the wrong value. Returns `false` if nothing is left to try.
    */
   #advance(issues: readonly SourceProblem[]): boolean {
     const blamed = new Set(issues.map(({ path }) => path.reduce((node, name) => node.child(name), this.#root)));
-    const nodes = [...blamed].flatMap(({ lineage }) => lineage).sort((a, b) => b.path.length - a.path.length);
+    const nodes = [...blamed].flatMap(({ lineage }) => lineage.filter((node) => blamed.has(node) || node.isUnion));
+    nodes.sort((a, b) => b.path.length - a.path.length);
     const groups = new Map(nodes.map((node) => [node, [] as Choice[]]));
     for (const [{ lineage }, layer, choice] of this.#ambiguous) {
       // The readings of a value that a later source replaces would only use up attempts.
@@ -167,8 +171,6 @@ export class ConfigBinder {
     }
     const changed = new Set<SchemaNode>();
     for (const [node, choices] of groups) {
-      // The search of so large a parent would only delay the rejection.
-      if (!blamed.has(node) && choices.length > maxAttempts) continue;
       // A list, a document or a renamed variable changes the choices, which starts another search.
       const id = `${pathId(node.path)}${choices.map((choice) => choice.id)}`;
       if (!this.#searches.has(id)) this.#searches.set(id, combine(choices));
@@ -190,7 +192,10 @@ function* combine(choices: readonly Choice[]): Generator<void> {
     const count = sizes.reduce((product, size) => product * size, 1);
     for (let combination = 1; combination < count; combination++) {
       let rest = combination;
-      for (const [at, size] of sizes.entries()) [choices[at]!.index, rest] = [rest % size, Math.floor(rest / size)];
+      for (const [at, size] of sizes.entries()) {
+        choices[at]!.index = rest % size;
+        rest = Math.floor(rest / size);
+      }
       yield;
     }
   }

@@ -1,6 +1,5 @@
 import { ContextEmitter } from "../../sdk/internal/async-context.ts";
 import { safeEmit } from "../../sdk/internal/safe-emit.ts";
-import { changedPaths, copySettings } from "./settings.ts";
 
 /**
  * A live view of part of a configuration, returned by {@link Config.select}. `current` is always up to date, so the
@@ -14,15 +13,12 @@ export class ConfigSlice<Part>
   implements Disposable
 {
   readonly #onDispose: () => void;
-  /** The application never gets this value, so it cannot affect the comparison. */
-  #selected: Part;
   #current: Part;
 
   /** @internal */
   constructor(current: Part, onDispose: () => void) {
     super();
-    this.#selected = current;
-    this.#current = copySettings(current);
+    this.#current = current;
     this.#onDispose = onDispose;
   }
 
@@ -31,13 +27,11 @@ export class ConfigSlice<Part>
     return this.#current;
   }
 
-  /** @internal Updates the value and emits `change` if it differs. */
-  offer(next: Part): void {
-    if (changedPaths(this.#selected, next).length === 0) return;
+  /** @internal Updates the value and emits `change`. */
+  update(next: Part): void {
     const previous = this.#current;
-    this.#selected = next;
-    this.#current = copySettings(next);
-    safeEmit(() => this.emit("change", this.#current, previous));
+    this.#current = next;
+    safeEmit(() => this.emit("change", next, previous));
   }
 
   /** Stops updating the slice. */

@@ -29,10 +29,7 @@ export interface Slot {
   state?: ConfigSourceState;
   /** The error that ended its watch; cleared when it delivers a state again. */
   lastError?: unknown;
-  /**
-   * The last revision applied from this source, in this or an earlier run. The same cluster must not report an older
-   * one.
-   */
+  /** The last revision applied from this source, in this or an earlier run. */
   applied?: Omit<SavedSource, "tree" | "texts"> | undefined;
   /** The state that `current` was built from. */
   inEffect?: ConfigSourceState | undefined;
@@ -108,8 +105,6 @@ export class ConfigValidator<T> {
           slot.source.name,
         );
       }
-      const older = olderThanApplied(slot, state);
-      if (older !== undefined) return older;
     }
     return undefined;
   }
@@ -158,15 +153,4 @@ function unreadNames(source: SourceImplementation, state: BoundState): ConfigIss
 function describeUnavailable({ source, lastError }: Slot): string {
   const cause = lastError ?? (source.kind === "live" ? source.lastError?.() : undefined);
   return cause === undefined ? source.name : `${source.name} (${reasonOf(cause)})`;
-}
-
-/** Rejects a state older than the one already applied from the same cluster: the store has lost data. */
-function olderThanApplied({ source, applied }: Slot, { revision }: ConfigSourceState): ConfigError | undefined {
-  if (source.kind !== "live" || applied === undefined) return undefined;
-  const clusterId = source.clusterId() ?? applied.clusterId;
-  if (clusterId !== applied.clusterId || revision >= applied.revision) return undefined;
-  const text = `${source.name} is at revision ${revision}, but revision ${applied.revision} was already applied`;
-  const remedy =
-    "if the store was reset or restored on purpose, delete the `lastGood` file and restart to use its values";
-  return new ConfigError("CONFIG_INVALID", `${text}; ${remedy}`, []);
 }

@@ -22,6 +22,7 @@ export interface SourceTexts {
 }
 
 export interface ParsedDocument {
+  readonly isDocument: true;
   readonly tree: ConfigTree;
   readonly texts: SourceTexts;
 }
@@ -72,7 +73,7 @@ export function parseValue(text: string): unknown {
 export const yamlMapping: ConfigTree = Object.freeze({});
 
 /** Returns what a parsed value may mean, in order of preference. `entry` is its entry in {@link SourceTexts}. */
-export function readingsOf(parsed: unknown, entry: string | undefined): readonly unknown[] {
+export function readingsOf(parsed: unknown, entry: string | undefined, isDocument = false): readonly unknown[] {
   const isSpelledNumber = typeof parsed === "string" && entry !== undefined && !entry.includes('"');
   const text = isSpelledNumber ? parsed : (entry ?? String(parsed));
   const word = text.trim();
@@ -83,8 +84,10 @@ export function readingsOf(parsed: unknown, entry: string | undefined): readonly
   if (/^(true|1|yes|on)$/i.test(word)) readings.add(true);
   if (/^(false|0|no|off)$/i.test(word)) readings.add(false);
   if (/:\s/.test(text)) readings.add(yamlMapping);
+  // In a document, `origins: false` is not meant as a list.
+  if (isDocument && typeof parsed !== "string") return [...readings];
   // Several lines without commas are a list in another syntax, not a single item.
-  const items = word === "" ? [] : word.split(",").map((item) => item.trim());
+  const items = word.split(",").flatMap((item) => item.trim() || []);
   if (!items.some((item) => item.includes("\n"))) readings.add(items);
   return [...readings];
 }
@@ -197,7 +200,7 @@ export async function parseDocument(source: string): Promise<ParsedDocument> {
     if (isText) Reflect.set(valueAt(tree, scalar.path.slice(0, -1)) as object, scalar.path.at(-1)!, scalar.text);
     texts[pathId(scalar.path)] = isText ? String(scalar.value) : scalar.text;
   }
-  return { tree, texts };
+  return { tree, texts, isDocument: true };
 }
 
 const maxListedScalars = 20;

@@ -35,7 +35,10 @@ export function readVariables(all: { readonly [name: string]: string | undefined
   const names = Object.keys(all).filter((name) => name.startsWith(prefix) && all[name] !== undefined);
   const isLink = (name: string) => isServiceLink(all[name]) && `${linkedService(name)}_SERVICE_HOST` in all;
   const services = new Set(names.filter(isLink).map(linkedService));
-  const settings = names.filter((name) => !isLink(name));
+  // Without a prefix, there are variables such as `__CFBundleIdentifier`, and `http_proxy` beside `HTTP_PROXY`.
+  const isAlias = (name: string) => name !== name.toUpperCase() && names.includes(name.toUpperCase());
+  const isUnrelated = (name: string) => prefix === "" && (name.split("__").includes("") || isAlias(name));
+  const settings = names.filter((name) => !isLink(name) && !isUnrelated(name));
   return settings.sort().map((name) => {
     const parts = name.slice(prefix.length).split("__");
     const path = parts.map((part) => (isMixedCase(part) ? part : toCamelCase(part)));

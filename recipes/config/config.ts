@@ -1,7 +1,7 @@
 // Typed configuration with hot reload. One loop takes the newest state of all sources, validates it and applies it. It
 // may skip states, but never splits a transaction or a reload. `current` is always a complete state that has passed.
 
-import { inspect } from "node:util";
+import { inspect, isDeepStrictEqual } from "node:util";
 import {
   type CallOptions,
   ClosedError,
@@ -12,7 +12,7 @@ import {
   TimeoutError,
 } from "../../sdk/index.ts";
 import { raceAbort } from "../../sdk/internal/abort.ts";
-import { ContextEmitter } from "../../sdk/internal/async-context.ts";
+import { bindContext, ContextEmitter } from "../../sdk/internal/async-context.ts";
 import { type Backoff, backoffMs } from "../../sdk/internal/backoff.ts";
 import { keepAliveDuring, type Timer } from "../../sdk/internal/clock.ts";
 import { safeEmit } from "../../sdk/internal/safe-emit.ts";
@@ -212,7 +212,8 @@ export class Config<T>
 
   /**
    * Returns a live view of part of the configuration, which emits `change` only when that part changes.
-   * If `selector` throws on an update, the slice keeps its value and the configuration emits `warning`.
+   * `selector` must have no side effects. If it throws on an update, the slice keeps its value and the
+   * configuration emits `warning`.
    *
    * @throws The error of `selector` on the current configuration.
    *
@@ -221,17 +222,23 @@ export class Config<T>
    * timeout.on("change", (next) => server.setTimeout(next));
    */
   select<Part>(selector: (values: DeepReadonly<T>) => Part): ConfigSlice<Part> {
-    const selection = new ConfigSlice(selector(this.#accepted!), () => this.off("change", onChange));
+    // The comparison uses the private settings, which the application cannot have changed.
+    let selected = selector(this.#accepted!);
+    const selection = new ConfigSlice(selector(this.current), () => this.off("change", onChange));
     const warn = throttle(this.#timing.clock, this.#warn);
     const onError = (error: unknown): void => {
       const text = `failed to select a part of the configuration: ${this.#redact(reasonOf(error))}; the slice keeps its value`;
       // The error may contain a secret, so only its redacted stack is kept, which identifies the selector.
       warn(text, Object.assign(new Error(text), { stack: this.#redact(String((error as Error)?.stack ?? "")) }));
     };
-    const onChange = (): void => {
-      const part = callSafely(() => selector(this.#accepted!), onError);
-      if (part !== undefined) selection.offer(part.value);
+    const update = (): void => {
+      const next = selector(this.#accepted!);
+      // The cheaper tests come first, because they also handle the application's own objects, which may have cycles.
+      if (next === selected || (isDeepStrictEqual(selected, next) && changedPaths(selected, next).length === 0)) return;
+      selected = next;
+      selection.update(selector(this.current));
     };
+    const onChange = (): unknown => callSafely(update, onError);
     this.on("change", onChange);
     return selection;
   }
@@ -282,6 +289,8 @@ export class Config<T>
     // The callback of the pass in progress may hang or may itself be waiting for `close`.
     const abandon = (): void =>
       this.#abandoning.abort(new ClosedError("failed to apply the configuration: it was closed"));
+    // A failed startup does not wait, because its caller has given up.
+    if (this.#accepted === undefined) abandon();
     const timer = this.#timing.clock.setTimer(cleanupTimeoutMs, abandon, { ref: true });
     try {
       await Promise.all([this.#sources.close(), this.#work]);
@@ -371,8 +380,8 @@ export class Config<T>
     return done;
   }
 
-  /** Resolves when a pass that starts after this call has ended. */
-  #requestPass(): Promise<void> {
+  /** Resolves when a pass that starts after this call has ended. A pass serves many callers, so it has no caller's context. */
+  readonly #requestPass = bindContext((): Promise<void> => {
     this.#nextPass ??= this.#enqueue(async () => {
       await yieldIfBusy(this.#timing.clock);
       this.#nextPass = undefined;
@@ -383,7 +392,7 @@ export class Config<T>
       await this.#pass().catch((error: unknown) => this.#reject(invalid(reasonOf(error)), undefined));
     });
     return this.#nextPass;
-  }
+  });
 
   async #pass(): Promise<void> {
     const updated = await this.#sources.takeUpdates();
@@ -395,7 +404,8 @@ export class Config<T>
     const isRepeated = retry !== undefined && outcome?.error.message === rejection?.error.message;
     if (!isRepeated || outcome?.substitute !== undefined) this.#report(outcome?.error);
     if (outcome !== undefined) {
-      if (!isRepeated) this.#reject(outcome.error, cause);
+      if (retry === undefined) this.#reject(outcome.error, cause);
+      else this.#rejection = { ...originOf(cause), ...rejection, error: outcome.error };
     } else if (rejection !== undefined) {
       this.#logger?.info({ revision: String(this.revision) }, "configuration is valid again");
       this.#publish("recovered", this.revision, []);
@@ -450,6 +460,7 @@ export class Config<T>
       return { error: invalid(this.#redact(reasonOf(error), next, ...trees)), isRetryable: true };
     }
 
+    const replaced = this.current;
     this.#accepted = next;
     this.#current = copySettings(next);
     this.#first ??= next;
@@ -460,7 +471,10 @@ export class Config<T>
     }
     if (this.#sources.haveAllResponded) this.#fallback = undefined;
     this.#updateState();
-    if (previous !== undefined && paths.length > 0) this.#notify(previous, paths, cause);
+    if (previous !== undefined && paths.length > 0) {
+      const differences = paths.map((path) => differenceAt(path, previous, next, this.#secrets));
+      this.#notify(replaced, { ...originOf(cause), differences });
+    }
     await this.#sources.saveLastGood();
     return undefined;
   }
@@ -514,20 +528,18 @@ export class Config<T>
     const rejection = { ...originOf(cause), error };
     this.#rejection = rejection;
     this.#updateState();
-    const next = this.#retry === undefined ? "" : "; retrying";
+    const next = this.#retry === undefined ? "" : "; retrying `apply`";
     this.#warn(`rejected a configuration update, keeping the previous configuration: ${error.message}${next}`, error);
     const paths = error.issues.map(({ path }) => path);
     this.#publish("rejected", rejection.revision, paths);
     safeEmit(() => this.emit("rejected", rejection));
   }
 
-  #notify(previous: DeepReadonly<T>, paths: readonly Path[], cause: Slot | undefined): void {
-    const differences = paths.map((path) => differenceAt(path, previous, this.#accepted, this.#secrets));
-    const change: ConfigChange = { ...originOf(cause), differences };
-    const changed = paths.map(pathText);
+  #notify(previous: DeepReadonly<T>, change: ConfigChange): void {
+    const changed = change.differences.map(({ path }) => path);
     this.#logger?.info({ paths: changed, revision: String(change.revision) }, "configuration changed");
     this.#publish("applied", change.revision, changed);
-    safeEmit(() => this.emit("change", this.current, copySettings(previous), change));
+    safeEmit(() => this.emit("change", this.current, previous, change));
   }
 
   readonly #warn: Warn = (message, cause = new ConfigError("CONFIG_UNAVAILABLE", message, [])) =>

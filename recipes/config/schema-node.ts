@@ -1,17 +1,22 @@
 // What a schema expects at each path. These are only hints: `validate` decides whether a configuration is valid.
+import { isDeepStrictEqual } from "node:util";
 import type { Schema } from "@cfworker/json-schema";
 import type { StandardSchema } from "../../sdk/index.ts";
 import { isTypo } from "../../sdk/internal/options.ts";
+import { validate } from "../../sdk/internal.ts";
 import { isTree, type Path } from "./config-tree.ts";
 import { branchesOf, childrenOf, isZodPreprocessor, jsonSchemaOf } from "./json-schema.ts";
 
 /** Describes the schema's input as JSON Schema, as far as its library allows. */
 export function hintsOf(schema: StandardSchema): Schema {
+  const preprocessors: unknown[] = [];
   try {
     const exported = jsonSchemaOf(schema, ({ zodSchema, jsonSchema }) => {
-      if (isZodPreprocessor(zodSchema)) jsonSchema["isPreprocessed"] = true;
+      // The export keeps only JSON, so it refers to the preprocessor by its index.
+      if (isZodPreprocessor(zodSchema)) jsonSchema["preprocessor"] = preprocessors.push(zodSchema) - 1;
     });
-    return exported ?? (schema["~standard"].vendor === "valibot" ? describeValibot(schema) : {});
+    if (exported !== undefined) return { ...exported, preprocessors };
+    return schema["~standard"].vendor === "valibot" ? describeValibot(schema) : {};
   } catch {
     // The library cannot export this schema. Its reads and issues still guide the binding.
     return {};
@@ -59,6 +64,9 @@ function fits(value: unknown, schema: Schema): boolean {
   return choices?.includes(value) ?? String(schema.type).replace("integer", "number").includes(type);
 }
 
+/** Passes a copy, because a preprocessor may change its input. */
+const outputOf = async (schema: StandardSchema, input: unknown) => validate(schema, structuredClone(input));
+
 const typeKeywords = ["type", "const", "enum", "$ref", "allOf", "anyOf", "oneOf"];
 
 /** One path of a configuration, during one binding. */
@@ -104,15 +112,27 @@ export class SchemaNode {
     return this.#branches.length > 0;
   }
 
-  get isPreprocessed(): boolean {
-    return this.#branches.some((schema) => schema["isPreprocessed"]);
+  get isUnion(): boolean {
+    return this.#branches.filter(({ properties }) => properties).length > 1;
+  }
+
+  get #preprocessor(): StandardSchema | undefined {
+    return this.#branches.map((schema) => this.#root["preprocessors"]?.[schema["preprocessor"]]).find(Boolean);
   }
 
   /** Returns the readings to try, best first. A coercing schema would accept one of the wrong type. */
-  select(readings: readonly unknown[]): readonly unknown[] {
-    // The types of a preprocessor describe its output, and it usually expects text.
-    if (this.isPreprocessed) return [...new Set([...readings.filter((one) => typeof one === "string"), ...readings])];
+  async select(readings: readonly unknown[]): Promise<readonly unknown[]> {
     const fitting = readings.filter((reading) => this.#branches.some((schema) => fits(reading, schema)));
+    // A schema may replace null although its types exclude it. If they allow it, a refinement must not get "null" instead.
+    if (readings[0] === null) return fitting[0] === null ? [null] : [null, ...(await this.select(readings.slice(1)))];
+    const preprocessor = this.#preprocessor;
+    if (preprocessor !== undefined) {
+      // The types describe its output. It usually expects text, unless it returns the typed value unchanged.
+      const typed = fitting.find((reading) => typeof reading === "boolean") ?? readings[0];
+      const output = await outputOf(preprocessor, typed).catch(() => undefined);
+      const first = isDeepStrictEqual(output, typed) ? [typed] : [];
+      return [...new Set([...first, ...readings.filter((reading) => typeof reading === "string"), ...readings])];
+    }
     const isTyped = this.isDescribed && this.#branches.every((schema) => typeKeywords.some((word) => word in schema));
     if (!isTyped) return [...new Set([...fitting, ...readings])];
     if (fitting.length > 0) return fitting;
@@ -147,7 +167,7 @@ export class SchemaNode {
   ignores(name: string): boolean {
     if (this.declared.has(name) || this.child(name).isDescribed) return false;
     if (this.#isRead && !this.#isListed) return true;
-    return this.#branches.some(({ properties }) => properties) && !this.lineage.some((node) => node.isPreprocessed);
+    return this.#branches.some(({ properties }) => properties) && !this.lineage.some((node) => node.#preprocessor);
   }
 
   /** Returns the declared path that `name` probably means. It may be several names with the wrong separator. */

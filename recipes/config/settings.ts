@@ -14,14 +14,14 @@ import {
 
 /** The input from which the schema made each opaque object. */
 const inputs = new WeakMap<object, unknown>();
-const comparableClasses = [Array, Date, RegExp, URL, Map, Set, Uint8Array];
+const comparableClasses = [Array, Date, RegExp, URL, Uint8Array];
 
 /** Whether `value` may have state that a comparison does not see, such as a secret in a private field. */
-const isOpaque = (value: unknown): value is object =>
-  typeof value === "object" &&
-  value !== null &&
-  !isTree(value) &&
-  !comparableClasses.some((type) => value instanceof type);
+function isOpaque(value: unknown): boolean {
+  if (value instanceof Map || value instanceof Set) return opaquePaths([...value.values()]).length > 0;
+  if (typeof value !== "object" || value === null || isTree(value)) return false;
+  return !comparableClasses.some((type) => value instanceof type);
+}
 
 /** Copies plain objects and arrays, and passes each copy to `finish`. `structuredClone` would fail on a `URL`. */
 export function copySettings<T>(value: T, finish?: (copy: object) => void): T {
@@ -34,9 +34,11 @@ export function copySettings<T>(value: T, finish?: (copy: object) => void): T {
 
 /** Returns a frozen copy of what the schema made of `input`, for use with {@link changedPaths}. */
 export function freezeSettings<T>(output: T, input: ConfigTree): DeepReadonly<T> {
-  // An object without an input at its own path may have been made from any input that the output lacks.
+  // A single text may have become a list of objects.
+  const inputOf = (path: Path) => path.reduce<unknown>((value, name) => (isTree(value) ? value[name] : value), input);
+  // Besides the input at its own path, an object may have been made from any input that the output lacks.
   const moved = findPaths(input, (_, path) => valueAt(output, path) === undefined).map((path) => valueAt(input, path));
-  for (const path of opaquePaths(output)) inputs.set(valueAt(output, path) as object, valueAt(input, path) ?? moved);
+  for (const path of opaquePaths(output)) inputs.set(valueAt(output, path) as object, [inputOf(path), moved]);
   return copySettings(output, Object.freeze) as DeepReadonly<T>;
 }
 

@@ -70,14 +70,15 @@ export class SourceSet {
     this.#listener = listener;
   }
 
-  /** A source that has not responded since startup keeps its substitute, so that it does not hold up the others. */
+  /** Live sources keep their substitutes until all have responded, because one may be meant to override another. */
   get newest(): States {
-    return this.slots.map(({ state, inEffect }) => state ?? inEffect);
+    const isWaiting = this.#hasStarted && !this.haveAllResponded;
+    return this.slots.map(({ source, state, inEffect }) => (isWaiting && source.kind === "live" ? inEffect : state));
   }
 
   /** A source that withdraws its newest state if that is rejected, so that a retry must not apply it. */
   get provisional(): Slot | undefined {
-    return this.slots.find(({ state }) => state?.fallback !== undefined);
+    return this.slots[this.newest.findIndex((state) => state?.fallback !== undefined)];
   }
 
   get haveAllResponded(): boolean {
@@ -167,9 +168,7 @@ export class SourceSet {
         .catch((error) => slots.map(() => ({ ...silence, problems: [{ path: [], message: reasonOf(error) }] })));
       for (const [index, slot] of slots.entries()) {
         const [previous, state] = [slot.state, states[index]!];
-        // A running source's revision only decreases when its client has accepted another store (`storeReplacedPolicy:
-        // "follow"`).
-        if (state.revision < (previous?.revision ?? 0n)) slot.applied = undefined;
+        if (previous === undefined) this.#warnIfOlder(slot, state);
         slot.state = keepIfDeleted(slot, state);
         const { tree, warning } = slot.state;
         if (warning !== undefined && warning !== previous?.warning) this.#listener.warn(warning);
@@ -177,6 +176,13 @@ export class SourceSet {
       }
     }
     return changed ?? updates[0]?.[0][0];
+  }
+
+  /** The store's values are used nevertheless, because an instance without the file would load them too. */
+  #warnIfOlder({ source, applied }: Slot, { revision }: ConfigSourceState): void {
+    if (applied === undefined || revision >= applied.revision) return;
+    const cause = `${source.name} is at revision ${revision}, but ${this.#lastGood} is from revision ${applied.revision}`;
+    this.#listener.warn(`the store was reset, restored or replaced: ${cause}; check that its values are current`);
   }
 
   /** Records that the updates that were taken have been applied or rejected. */
@@ -192,7 +198,7 @@ export class SourceSet {
     if (this.#hasStarted) return;
     if (error.code === "CONFIG_INVALID") yield* this.#startupCandidates(error, signal);
     // A file that has none of the sources was written for another configuration, such as that of another namespace.
-    if (this.slots.some(({ saved }) => saved !== undefined)) yield* this.#withLastGood(error);
+    if (this.slots.some(({ saved }) => saved !== undefined)) yield this.#withLastGood(error);
     // A source with invalid values is never skipped, because it may be meant to override the others.
     else if (error.code === "CONFIG_UNAVAILABLE") yield this.#withoutSilent(error);
   }
@@ -206,7 +212,7 @@ export class SourceSet {
     }
   }
 
-  *#withLastGood(error: ConfigError): Iterable<Substitute> {
+  #withLastGood(error: ConfigError): Substitute {
     const onApplied = (): ConfigFallback => {
       this.#listener.warn(`using the last good configuration, saved at ${this.#savedAt}: ${error.message}`, error);
       configChannel.publish({ event: "last-good", revision: this.revision, paths: [] });
@@ -219,13 +225,7 @@ export class SourceSet {
     const states = this.slots.map(({ source, state, saved }) =>
       source.kind === "static" ? state : (saved ?? silence),
     );
-    if (
-      !this.haveAllResponded &&
-      this.slots.some(({ source, state }) => source.kind === "live" && state !== undefined)
-    ) {
-      yield { states: this.slots.map(({ state }, index) => state ?? states[index]), onApplied };
-    }
-    yield { states, onApplied, explain };
+    return { states, onApplied, explain };
   }
 
   #withoutSilent(error: ConfigError): Substitute {

@@ -60,6 +60,11 @@ export const libraries: Readonly<Record<string, Library>> = {
     number: () => z.number().catch(-7),
     boolean: z.coerce.boolean,
   },
+  "zod with preprocessors": {
+    ...z,
+    number: () => z.preprocess((value) => (value === "" ? undefined : value), z.number()),
+    boolean: () => z.preprocess((value) => (value === "" ? undefined : value), z.coerce.boolean()),
+  },
   "zod 3, which has no JSON Schema": z3,
   Valibot: v,
   "Valibot with fallbacks and unions": {

@@ -140,6 +140,11 @@ test("a setting gets the first reading that its schema accepts", async () => {
     [z.stringbool(), "0", false],
     [z.string(), '"1"', "1"],
     [split, "1", ["1"]],
+    [z.preprocess((x) => (typeof x === "string" ? x.split(",") : x), z.array(z.string())), '["a","b"]', ["a", "b"]],
+    [z.preprocess((text) => text !== "false", z.boolean()), "false", false],
+    [z.preprocess((x) => x || undefined, z.number().catch(5)), "7", 7],
+    [z.preprocess((x) => x ?? "none", z.string()), "null", "none"],
+    [z.array(z.string()), "a, b,", ["a", "b"]],
   ] as const) {
     const outcome = await load(z.object({ x: schema }), keys({ x: text }));
     assert.deepEqual(outcome, { value: { x: expected }, warnings: [] });
@@ -156,6 +161,18 @@ test("text that spells no value of the type is rejected", async () => {
     [type({ x: { "a?": "string" } }), ["a,b"]],
   ] as const) {
     for (const x of texts) await assert.rejects(load(schema, keys({ x })), /^ConfigError: x/, x);
+  }
+});
+
+test("another reading does not make an invalid document pass", async () => {
+  const read = async (text: string) => ({ ...base, ...(await parseDocument(text)) });
+  for (const word of ["null", "~", "false"]) {
+    await assert.rejects(load(z.object({ x: z.array(z.string()) }), read(`x: ${word}`)), /^ConfigError: x/, word);
+  }
+  const tls = z.object({ tls: z.boolean(), key: z.string().nullable() });
+  for (const path of [[], ["tls"], ["key"]]) {
+    const schema = tls.refine(({ key }) => key !== null, { path, message: "requires a key" });
+    await assert.rejects(load(schema, read("tls: true\nkey: null")), /requires a key/);
   }
 });
 
@@ -219,7 +236,10 @@ test("names that a schema passes on or renames are not reported, nor is the rest
   ]) {
     assert.deepEqual((await load(schema, keys({ a: "1", old: "2" }))).warnings, []);
   }
-  assert.deepEqual(await load(inner, env({ A: "1", HOME: "/" }, "")), { value: { a: 1 }, warnings: [] });
+  assert.deepEqual(await load(inner, env({ A: "1", __B: "", no_proxy: "a", NO_PROXY: "b" }, "")), {
+    value: { a: 1 },
+    warnings: [],
+  });
 });
 
 test("a variable takes its name from the schema or else from another source, and never from two", async () => {

@@ -1,6 +1,8 @@
 // A model of hot reload. Random histories of writes, reloads, restarts and outages run against an `apply` that is slow,
 // fails and changes its argument. Once the sources are quiet, the instance must have the model's state or report why not.
 import assert from "node:assert/strict";
+import { AsyncLocalStorage } from "node:async_hooks";
+import { test } from "node:test";
 import { isDeepStrictEqual } from "node:util";
 import { z } from "zod";
 import {
@@ -18,7 +20,7 @@ import { type SimulatedClient, simulate } from "../support/simulation.ts";
 import { sleep, waitFor } from "../support/wait.ts";
 import { silent, startWith } from "./releases-support.ts";
 
-const seedCount = Number(process.env["QUORATE_CONFIG_SEEDS"] ?? 12);
+const seedCount = Number(process.env["QUORATE_CONFIG_SEEDS"] ?? 15);
 
 /** All instances are deeply equal, like those of the classes that keep a secret out of logs. */
 class Sealed {
@@ -42,7 +44,8 @@ type Values = Record<keyof Settings, number>;
 const defaults: Values = { a: 0, b: 0, left: 0, right: 0, host: 0, password: 0, sealed: 0 };
 const valuesOf = (settings: Config<Settings>["current"]): Values => ({ ...settings, sealed: settings.sealed.open() });
 
-const layouts = ["one prefix", "two prefixes", "a document", "releases"] as const;
+const layouts = ["one prefix", "two prefixes", "a document", "releases", "overridden keys"] as const;
+const request = new AsyncLocalStorage<boolean>();
 
 class History {
   readonly faults = new Set<string>();
@@ -69,6 +72,9 @@ class History {
   }
 
   async run(): Promise<void> {
+    // If this key is applied without the source that overrides it, `left` and `right` differ.
+    await this.#writer.kv.put("below/left", "1000");
+    if (this.#layout === "overridden keys") await this.#write({ left: 0 });
     await this.#start();
     for (let round = 0; round < 6; round++) {
       this.#behavior = { delayMs: this.#pick([0, 0, 900]), fails: this.#pick([false, false, true]) };
@@ -100,6 +106,10 @@ class History {
       "two prefixes": ["p/", "q/"].map((prefix) => clusterSource(client, { prefix })),
       "a document": [clusterSource(client, { key: "document" })],
       releases: [releaseSource(client, "releases", { report: false })],
+      "overridden keys": [
+        clusterSource(client, { prefix: "below/" }),
+        releaseSource(client, "releases", { report: false }),
+      ],
     }[this.#layout];
     const sources = [...["X_", "Y_"].map((prefix) => envSource({ prefix, variables: this.#variables })), ...live];
     this.#accepted = undefined;
@@ -119,6 +129,7 @@ class History {
     this.#check(values.left === values.right, "a transaction was split");
     this.#check(values.host === values.password, "a reload was split");
     this.#check(!isDeepStrictEqual(values, this.#accepted), "apply ran without a change");
+    this.#check(request.getStore() === undefined, "apply ran in the context of a request");
     // pg does this to `ssl.key`.
     this.#check(Reflect.defineProperty(next, "a", { enumerable: false }), "the settings are frozen");
     const { delayMs, fails } = this.#behavior;
@@ -146,7 +157,7 @@ class History {
 
   #reload(host: number, password: number): void {
     Object.assign(this.#variables, { X_HOST: `${host}`, Y_PASSWORD: `${password}` });
-    this.#reloads.push(this.#config.reload());
+    this.#reloads.push(request.run(true, () => this.#config.reload()));
   }
 
   async #write(changes: { [name: string]: number | undefined }): Promise<void> {
@@ -157,7 +168,8 @@ class History {
       return value === undefined ? op.delete(key) : op.put(key, `${value}`);
     });
     const txn = this.#writer.txn();
-    if (this.#layout === "releases") await new ConfigReleases(this.#writer, "releases").publish(this.#stored);
+    if (["releases", "overridden keys"].includes(this.#layout))
+      await new ConfigReleases(this.#writer, "releases").publish(this.#stored);
     else await txn.then(...ops, op.put("document", document)).commit();
   }
 
@@ -253,7 +265,7 @@ simulate("a failing apply is reported once, is never stale, and is not retried a
     async apply({ a }) {
       calls++;
       await sleep(50);
-      if (a > accepted) throw new Error("not yet");
+      if (a > accepted) throw new Error(`attempt ${calls} has failed`);
     },
   });
   const events: string[] = [];
@@ -303,4 +315,37 @@ simulate("releases that are deleted and recreated during a slow apply keep their
   slow.resolve();
   await sleep(1000);
   assert.equal(config.current.a, 1);
+});
+
+test("a change reaches apply, wherever the schema hides the value", async () => {
+  const containers = [
+    (x: Sealed) => x,
+    (x: Sealed) => [x],
+    (x: Sealed) => new Set([x]),
+    (x: Sealed) => new Map([[1, { x }]]),
+  ];
+  for (const contain of containers) {
+    for (const name of ["a", "b", "other"]) {
+      const variables = { X_A: "1", X_B: "1" };
+      let calls = 0;
+      await using config = await loadConfig({
+        schema: z.object({ a: number, b: number }).transform(({ b }) => ({ [name]: contain(new Sealed(b)) })),
+        sources: [envSource({ prefix: "X_", variables })],
+        apply: () => void calls++,
+      });
+      for (variables.X_B of ["1", "2", "2"]) await config.reload();
+      assert.equal(calls, 2, `${name}: ${contain}`);
+    }
+  }
+});
+
+test("a slice returns the application's own objects as they are", async () => {
+  const services = [0, 1].map((id) => ({ id, peers: [] as unknown[] }));
+  for (const service of services) service.peers = services;
+  const variables = { X_A: "0" };
+  await using config = await loadConfig({ schema, sources: [envSource({ prefix: "X_", variables })] });
+  using slice = config.select(({ a }) => services[a]);
+  variables.X_A = "1";
+  await config.reload();
+  assert.equal(slice.current, services[1]);
 });

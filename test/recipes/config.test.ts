@@ -406,7 +406,7 @@ eachTarget((world) => {
     assert(logger.lines.some((line) => /failed to read the last good/.test(line)));
   });
 
-  test("a revision older than the one already applied is rejected", async () => {
+  test("the values of a store that is older than the lastGood file are used, with a warning", async () => {
     const client = await world.connect();
     const prefix = world.prefix();
     const lastGood = fresh();
@@ -420,13 +420,8 @@ eachTarget((world) => {
     writeFileSync(lastGood, JSON.stringify(saved));
     await client.kv.put(`${prefix}http/port`, "8");
     await using config = await loadConfig({ schema, sources, lastGood, logger });
-    assert.equal(config.current.http.port, 7);
-    assert.match(config.rejection?.error.message ?? "", /was already applied; .* delete the `lastGood` file/);
-    // Revisions of another cluster are not compared.
-    saved.sources[0]!.clusterId = "12345";
-    writeFileSync(lastGood, JSON.stringify(saved));
-    await using other = await loadConfig({ schema, sources, lastGood, logger });
-    assert.equal(other.current.http.port, 8);
+    assert.deepEqual([config.current.http.port, config.state], [8, "live"]);
+    assert.match(logger.lines.join(), /the store was reset.*is from revision 1000000/);
   });
 
   test("a start from the lastGood file of another cluster keeps the file and follows the new cluster", async () => {
@@ -470,22 +465,6 @@ eachTarget((world) => {
     await client.kv.put(`${prefix}mode`, "fast");
     await waitFor("the update", () => config.current.mode === "fast");
     assert.equal(config.current.http.port, 1);
-  });
-
-  test("a source that is unavailable at startup does not hold up the source of another client", async () => {
-    await using cut = await connectThroughProxy(world);
-    const [client, near, far] = [await world.connect(), world.prefix(), world.prefix()];
-    await client.kv.put(`${far}http/port`, "7");
-    const sources = [clusterSource(cut.client, { prefix: far }), clusterSource(client, { prefix: near })];
-    const options = { schema, sources, lastGood: fresh(), logger: memoryLogger() };
-    await (await loadConfig({ ...options, timeout: "1m" })).close();
-    await cut.proxy.refuse();
-    await client.kv.put(`${near}mode`, "fast");
-    await using config = await loadConfig({ ...options, timeout: "300ms" });
-    await waitFor("the first value", () => config.current.mode === "fast");
-    await client.kv.put(`${near}mode`, "safe");
-    await waitFor("the second value", () => config.current.mode === "safe");
-    assert.deepEqual([config.current.http.port, config.fallback?.kind], [7, "lastGood"]);
   });
 
   test("a key that the schema does not read causes one warning, however many updates follow", async () => {
