@@ -1,7 +1,7 @@
 // Typed configuration with hot reload. One loop takes the newest state of all sources, validates it and applies it. It
 // may skip states, but never splits a transaction or a reload. `current` is always a complete state that has passed.
 
-import { inspect, isDeepStrictEqual } from "node:util";
+import { inspect } from "node:util";
 import {
   type CallOptions,
   ClosedError,
@@ -43,7 +43,7 @@ import {
   valueAt,
 } from "./config-tree.ts";
 import { ConfigValidator, type Slot } from "./config-validator.ts";
-import { changedPaths, copySettings, freezeSettings } from "./settings.ts";
+import { changedPaths, copySettings, freezeSettings, isSamePart } from "./settings.ts";
 import { SourceSet, type States, type Substitute } from "./source-set.ts";
 
 /** How long to wait for the cluster at startup before falling back. */
@@ -222,8 +222,6 @@ export class Config<T>
    * timeout.on("change", (next) => server.setTimeout(next));
    */
   select<Part>(selector: (values: DeepReadonly<T>) => Part): ConfigSlice<Part> {
-    // The comparison uses the private settings, which the application cannot have changed.
-    let selected = selector(this.#accepted!);
     const selection = new ConfigSlice(selector(this.current), () => this.off("change", onChange));
     const warn = throttle(this.#timing.clock, this.#warn);
     const onError = (error: unknown): void => {
@@ -231,12 +229,15 @@ export class Config<T>
       // The error may contain a secret, so only its redacted stack is kept, which identifies the selector.
       warn(text, Object.assign(new Error(text), { stack: this.#redact(String((error as Error)?.stack ?? "")) }));
     };
+    const partOf = (values: DeepReadonly<T>) => callSafely(() => selector(values), onError);
+    // The comparison uses the private settings, which the application cannot have changed.
+    let selected = partOf(this.#accepted!)?.value;
     const update = (): void => {
-      const next = selector(this.#accepted!);
-      // The cheaper tests come first, because they also handle the application's own objects, which may have cycles.
-      if (next === selected || (isDeepStrictEqual(selected, next) && changedPaths(selected, next).length === 0)) return;
-      selected = next;
-      selection.update(selector(this.current));
+      const next = partOf(this.#accepted!);
+      if (next === undefined || isSamePart(selected, next.value)) return;
+      selected = next.value;
+      const part = partOf(this.current);
+      if (part !== undefined) selection.update(part.value);
     };
     const onChange = (): unknown => callSafely(update, onError);
     this.on("change", onChange);

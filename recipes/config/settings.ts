@@ -51,3 +51,7 @@ export function changedPaths(before: unknown, after: unknown): readonly Path[] {
   const hidden = opaquePaths(after).filter((path) => !isDeepStrictEqual(inputAt(before, path), inputAt(after, path)));
   return visible.concat(hidden.filter((path) => !visible.some((other) => isWithin(path, other))));
 }
+
+/** A selector may return an object of the application, whose cycles only the first two tests can handle. */
+export const isSamePart = (before: unknown, after: unknown): boolean =>
+  before === after || (isDeepStrictEqual(before, after) && changedPaths(before, after).length === 0);
