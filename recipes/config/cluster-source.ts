@@ -97,7 +97,8 @@ export function groupSources(sources: readonly SourceImplementation[]): readonly
  * Each state costs work in proportion to all keys. A pause in the same proportion after each state bounds the work per
  * second, so an import that writes one key at a time is linear.
  */
-const pauseMsPer100Keys = 25;
+const pauseMsPerKey = 1;
+const minKeysForPause = 20;
 const maxPauseMs = 2000;
 
 type Values = ReadonlyMap<string, Uint8Array>;
@@ -159,7 +160,7 @@ class ClusterFeed implements LiveFeed {
 
   #pauseAfter(values: readonly Values[]): void {
     const keyCount = values.reduce((count, { size }) => count + size, 0);
-    const pauseMs = Math.min(Math.floor(keyCount / 100) * pauseMsPer100Keys, maxPauseMs);
+    const pauseMs = keyCount < minKeysForPause ? 0 : Math.min(keyCount * pauseMsPerKey, maxPauseMs);
     this.#pausedUntilMs = this.#client.clock.nowMs() + pauseMs;
   }
 

@@ -44,7 +44,7 @@ export class ConfigBinder {
   /** The names that matched each part of each variable in the current attempt. */
   #matches: [parent: SchemaNode, part: string, names: readonly string[] | undefined][] = [];
   #bound: readonly BoundState[] = [];
-  /** Set once a name turns up that the JSON Schema does not declare. */
+  /** Set once a name turns up that the JSON Schema does not describe. */
   #needsReads = false;
 
   constructor(root: SchemaNode, states: readonly ConfigSourceState[], clock: Clock) {
@@ -133,7 +133,7 @@ export class ConfigBinder {
     for (const [name, inner] of Object.entries(value)) {
       await yieldIfBusy(this.#clock);
       if (isTree(value) && inner !== undefined && !node.declared.has(name)) {
-        this.#needsReads = true;
+        this.#needsReads ||= !node.child(name).isDescribed;
         this.#bound[layer]!.undeclared.push([node, name]);
         if (!this.#bound[layer]!.variables.has(pathId([...node.path, name]))) node.supplied.add(name);
       }

@@ -236,7 +236,7 @@ for (const prefixes of [["p/"], ["p/", "q/"]]) {
     for (let index = 0; index < 500; index++) await client.kv.put(`p/k${index}`, "1");
     await waitFor("all keys are applied", () => config.current === 500);
     const keysPerMs = checked / (client.clock.nowMs() - startMs);
-    assert(keysPerMs < 5, `${keysPerMs} keys per millisecond of virtual time`);
+    assert(keysPerMs < 2, `${keysPerMs} keys per millisecond of virtual time`);
   });
 
   for (const isAtOnce of [false, true]) {

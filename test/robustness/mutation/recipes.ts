@@ -103,8 +103,8 @@ export const recipeMutants: readonly RecipeMutant[] = [
     name: "recipes/config-import-quadratic",
     description: "Each imported key causes a validation of all keys.",
     file: "recipes/config/cluster-source.ts",
-    line: "pauseMsPer100Keys = 25",
-    broken: "pauseMsPer100Keys = 0",
+    line: "pauseMsPerKey = 1",
+    broken: "pauseMsPerKey = 0",
     killedBy: ["config-convergence", "an import under"],
   },
   {
