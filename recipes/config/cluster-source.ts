@@ -97,7 +97,7 @@ export function groupSources(sources: readonly SourceImplementation[]): readonly
  * Each state costs work in proportion to all keys. A pause in the same proportion after each state bounds the work per
  * second, so an import that writes one key at a time is linear.
  */
-const pauseMsPerKey = 1;
+const pauseMsPerKey = 2;
 const minKeysForPause = 20;
 const maxPauseMs = 2000;
 

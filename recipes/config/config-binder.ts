@@ -146,7 +146,8 @@ export class ConfigBinder {
     if (text === undefined && typeof parsed !== "string") return parsed;
     const id = JSON.stringify([layer, node.path, parsed]);
     if (!this.#choices.has(id)) {
-      const readings = await node.select(readingsOf(parsed, text, this.#states[layer]!.isDocument));
+      const { isDocument } = this.#states[layer]!;
+      const readings = await node.select(readingsOf(parsed, text, isDocument), isDocument);
       this.#choices.set(id, { id, readings, index: 0 });
     }
     const choice = this.#choices.get(id)!;

@@ -39,8 +39,8 @@ export interface ConfigSourceState {
   readonly revision: bigint;
   /** Set if the values were parsed from text. */
   readonly texts?: SourceTexts | undefined;
-  /** Set if that text was JSON or YAML, which has a syntax for lists. */
-  readonly isDocument?: true;
+  /** Set if that text was JSON or YAML, which has a syntax for null and for lists. */
+  readonly isDocument?: true | undefined;
   /** Set if the names in `tree` are provisional, because they come from these variables. */
   readonly variables?: readonly Variable[];
   /** Paths of decrypted values. */

@@ -71,7 +71,8 @@ export class ConfigValidator<T> {
     const outcome = await new ConfigBinder(new SchemaNode(this.#hints), all, clock).bind((input) => this.#check(input));
     const { bound } = outcome;
     for (const [index, state] of all.entries()) this.#trees.set(state, bound[index]!.tree);
-    const unread = bound.flatMap((state, index) => unreadNames(sources[index]!, state));
+    const output = "value" in outcome ? outcome.value : undefined;
+    const unread = bound.flatMap((state, index) => unreadNames(sources[index]!, state, output));
     if ("value" in outcome)
       return { value: outcome.value, warnings: unread.map((one) => ConfigError.of([one]).message) };
     const secrets = [...all, ...bound].flatMap(({ tree }) => secretTextsOf(tree, this.#secrets));
@@ -134,11 +135,11 @@ function originOf({ name }: SourceImplementation, { variables }: BoundState, pat
   return `${name} variable ${variable.name}${remedy}`;
 }
 
-function unreadNames(source: SourceImplementation, state: BoundState): ConfigIssue[] {
+function unreadNames(source: SourceImplementation, state: BoundState, output: unknown): ConfigIssue[] {
   const prefix = state.variables.get(pathId([]))?.prefix;
   // Without a prefix, most variables belong to other programs.
   const unread = state.undeclared.filter(
-    ([node, name]) => node.ignores(name) && (prefix !== "" || node.path.length > 0),
+    ([node, name]) => node.ignores(name, output) && (prefix !== "" || node.path.length > 0),
   );
   return unread.slice(0, maxUnreadNames).map(([node, name]) => {
     const [path, nearest] = [[...node.path, name], node.nearest(name)];

@@ -85,7 +85,7 @@ export function readingsOf(parsed: unknown, entry: string | undefined, isDocumen
   if (/^(false|0|no|off)$/i.test(word)) readings.add(false);
   if (/:\s/.test(text)) readings.add(yamlMapping);
   // In a document, `origins: false` is not meant as a list.
-  if (isDocument && typeof parsed !== "string") return [...readings];
+  if (isDocument && (parsed === null || typeof parsed === "boolean")) return [...readings];
   // Several lines without commas are a list in another syntax, not a single item.
   const items = word.split(",").flatMap((item) => item.trim() || []);
   if (!items.some((item) => item.includes("\n"))) readings.add(items);

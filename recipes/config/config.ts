@@ -87,9 +87,9 @@ export class Config<T>
      */
     recovered: [rejection: ConfigRejection];
     /**
-     * An update was rejected, a selector threw,
-     * saving the `lastGood` file failed, a watch failed and is being retried, the keys of a source were deleted or
-     * withdrawn, the schema does not read a key, or the schema or `apply` has been running for 30 s (`RUN_OVERDUE`).
+     * An update was rejected, a selector threw, saving the `lastGood` file failed, a watch failed and is being retried,
+     * the values of a source were deleted or withdrawn, the schema does not read a key, or the schema or `apply` has been
+     * running for 30 s (`RUN_OVERDUE`).
      */
     warning: [error: QuorateError];
     /** The state has changed. */
@@ -446,7 +446,8 @@ export class Config<T>
     const valid = await this.#monitor("the schema", () => this.#validator.validate(this.#sources.slots, states));
     if (valid instanceof ConfigError) return { error: valid, isRetryable: false };
     if (this.#isClosed) return { error: invalid("the configuration was closed"), isRetryable: false };
-    for (const warning of valid.warnings) if (!this.#schemaWarnings.includes(warning)) this.#warn(warning);
+    for (const warning of valid.warnings)
+      if (!this.#schemaWarnings.includes(warning)) this.#warn(warning, invalid(warning));
     this.#schemaWarnings = valid.warnings;
 
     const trees = this.#treesOf(states);

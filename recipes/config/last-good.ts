@@ -15,6 +15,7 @@ export interface SavedSource {
   readonly revision: bigint;
   readonly tree: ConfigTree;
   readonly texts?: SourceTexts | undefined;
+  readonly isDocument?: true | undefined;
   /** See {@link ConfigSourceState.isKept}. */
   readonly isKept?: true | undefined;
 }
@@ -45,7 +46,7 @@ export async function loadLastGood(path: string): Promise<SavedConfig | undefine
     throw new TypeError(`invalid file ${path}: expected a saved configuration in format version ${formatVersion}`);
   }
   const sources = (stored["sources"] as readonly unknown[]).map((source) => {
-    const { name, namespace, clusterId, revision, tree, texts, isKept } = isTree(source) ? source : {};
+    const { name, namespace, clusterId, revision, tree, texts, isDocument, isKept } = isTree(source) ? source : {};
     if (typeof name !== "string" || !isTree(tree))
       throw new TypeError(`invalid file ${path}: expected each source to have a name and a tree`);
     const position = { clusterId: BigInt(String(clusterId)), revision: BigInt(String(revision)) };
@@ -55,6 +56,7 @@ export async function loadLastGood(path: string): Promise<SavedConfig | undefine
       ...position,
       tree,
       texts: isTree(texts) ? (texts as SourceTexts) : undefined,
+      isDocument: isDocument === true || undefined,
       isKept: isKept === true || undefined,
     };
   });
@@ -67,7 +69,7 @@ export const findSaved = (saved: SavedConfig, source: LiveConfigSource): SavedSo
 
 /** Converts the entry of `source` back to a state. */
 export async function restoreState(entry: SavedSource, source: LiveConfigSource): Promise<ConfigSourceState> {
-  const { tree, texts, revision, isKept } = entry;
-  const state = (await source.restore?.(tree, revision)) ?? { tree, texts, problems: [], revision };
+  const { tree, texts, isDocument, revision, isKept } = entry;
+  const state = (await source.restore?.(tree, revision)) ?? { tree, texts, isDocument, problems: [], revision };
   return { ...state, isKept };
 }

@@ -4,7 +4,7 @@ import type { Schema } from "@cfworker/json-schema";
 import type { StandardSchema } from "../../sdk/index.ts";
 import { isTypo } from "../../sdk/internal/options.ts";
 import { validate } from "../../sdk/internal.ts";
-import { isTree, type Path } from "./config-tree.ts";
+import { isTree, type Path, valueAt } from "./config-tree.ts";
 import { branchesOf, childrenOf, isZodPreprocessor, jsonSchemaOf } from "./json-schema.ts";
 
 /** Describes the schema's input as JSON Schema, as far as its library allows. */
@@ -116,19 +116,21 @@ export class SchemaNode {
     return this.#branches.filter(({ properties }) => properties).length > 1;
   }
 
-  get #preprocessor(): StandardSchema | undefined {
+  get preprocessor(): StandardSchema | undefined {
     return this.#branches.map((schema) => this.#root["preprocessors"]?.[schema["preprocessor"]]).find(Boolean);
   }
 
   /** Returns the readings to try, best first. A coercing schema would accept one of the wrong type. */
-  async select(readings: readonly unknown[]): Promise<readonly unknown[]> {
+  async select(readings: readonly unknown[], isDocument = false): Promise<readonly unknown[]> {
     const fitting = readings.filter((reading) => this.#branches.some((schema) => fits(reading, schema)));
-    // A schema may replace null although its types exclude it. If they allow it, a refinement must not get "null" instead.
-    if (readings[0] === null) return fitting[0] === null ? [null] : [null, ...(await this.select(readings.slice(1)))];
-    const preprocessor = this.#preprocessor;
+    // A refinement that rejects null must not get "null" instead.
+    if (fitting[0] === null) return [null];
+    // A schema may replace a document's null, although its types exclude it.
+    if (isDocument && readings[0] === null) return [null, ...(await this.select(readings.slice(1)))];
+    const preprocessor = this.preprocessor;
     if (preprocessor !== undefined) {
       // The types describe its output. It usually expects text, unless it returns the typed value unchanged.
-      const typed = fitting.find((reading) => typeof reading === "boolean") ?? readings[0];
+      const typed = typeof fitting[0] === "boolean" ? fitting[0] : readings[0];
       const output = await outputOf(preprocessor, typed).catch(() => undefined);
       const first = isDeepStrictEqual(output, typed) ? [typed] : [];
       return [...new Set([...first, ...readings.filter((reading) => typeof reading === "string"), ...readings])];
@@ -164,10 +166,11 @@ export class SchemaNode {
   }
 
   /** Whether the schema is known to have no use for `name`. */
-  ignores(name: string): boolean {
+  ignores(name: string, output: unknown): boolean {
     if (this.declared.has(name) || this.child(name).isDescribed) return false;
-    if (this.#isRead && !this.#isListed) return true;
-    return this.#branches.some(({ properties }) => properties) && !this.lineage.some((node) => node.#preprocessor);
+    // A hand-written schema may check a few names and return all of its input.
+    if (this.#isRead && !this.#isListed && valueAt(output, [...this.path, name]) === undefined) return true;
+    return this.#branches.some(({ properties }) => properties) && !this.lineage.some((node) => node.preprocessor);
   }
 
   /** Returns the declared path that `name` probably means. It may be several names with the wrong separator. */

@@ -37,7 +37,9 @@ export function freezeSettings<T>(output: T, input: ConfigTree): DeepReadonly<T>
   // A single text may have become a list of objects.
   const inputOf = (path: Path) => path.reduce<unknown>((value, name) => (isTree(value) ? value[name] : value), input);
   // Besides the input at its own path, an object may have been made from any input that the output lacks.
-  const moved = findPaths(input, (_, path) => valueAt(output, path) === undefined).map((path) => valueAt(input, path));
+  const isMoved = (_: unknown, path: Path): boolean =>
+    valueAt(output, path) === undefined && isTree(valueAt(output, path.slice(0, -1)));
+  const moved = findPaths(input, isMoved).map((path) => valueAt(input, path));
   for (const path of opaquePaths(output)) inputs.set(valueAt(output, path) as object, [inputOf(path), moved]);
   return copySettings(output, Object.freeze) as DeepReadonly<T>;
 }

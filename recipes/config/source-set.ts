@@ -296,8 +296,8 @@ export class SourceSet {
       // A state with a fallback is not saved: it may have been withdrawn by the time the file is used.
       const state = inEffect?.fallback ?? inEffect;
       if (source.kind !== "live" || applied === undefined || state === undefined) return [];
-      const { cached, tree, texts, isKept } = state;
-      return [{ ...applied, namespace: source.namespace, tree: cached ?? tree, texts, isKept }];
+      const { cached, tree, texts, isDocument, isKept } = state;
+      return [{ ...applied, namespace: source.namespace, tree: cached ?? tree, texts, isDocument, isKept }];
     });
     try {
       await saveLastGood(this.#lastGood, sources);

@@ -32,9 +32,9 @@ const base = { problems: [], revision: 0n };
 const env = (variables: Texts, prefix = "SHOP_"): State =>
   (envSource({ prefix, variables }) as ConfigSource & StaticConfigSource).read();
 /** What the `lastGood` file keeps of a state. */
-const saved = ({ tree, texts }: Pick<ConfigSourceState, "tree" | "texts">): State => ({
+const saved = ({ tree, texts, isDocument }: Partial<ConfigSourceState>): State => ({
   ...base,
-  ...JSON.parse(JSON.stringify({ tree, texts })),
+  ...JSON.parse(JSON.stringify({ tree, texts, isDocument })),
 });
 const keys = (texts: Texts): State => saved(treeOf(Object.entries(texts).map(([key, text]) => [key.split("/"), text])));
 const document = async (text: string) => saved(await parseDocument(text));
@@ -143,7 +143,8 @@ test("a setting gets the first reading that its schema accepts", async () => {
     [z.preprocess((x) => (typeof x === "string" ? x.split(",") : x), z.array(z.string())), '["a","b"]', ["a", "b"]],
     [z.preprocess((text) => text !== "false", z.boolean()), "false", false],
     [z.preprocess((x) => x || undefined, z.number().catch(5)), "7", 7],
-    [z.preprocess((x) => x ?? "none", z.string()), "null", "none"],
+    [z.preprocess((x) => x, z.union([z.number(), z.boolean()])), "1", 1],
+    [z.string().catch("none"), "null", "null"],
     [z.array(z.string()), "a, b,", ["a", "b"]],
   ] as const) {
     const outcome = await load(z.object({ x: schema }), keys({ x: text }));
@@ -165,14 +166,13 @@ test("text that spells no value of the type is rejected", async () => {
 });
 
 test("another reading does not make an invalid document pass", async () => {
-  const read = async (text: string) => ({ ...base, ...(await parseDocument(text)) });
   for (const word of ["null", "~", "false"]) {
-    await assert.rejects(load(z.object({ x: z.array(z.string()) }), read(`x: ${word}`)), /^ConfigError: x/, word);
+    await assert.rejects(load(z.object({ x: z.array(z.string()) }), document(`x: ${word}`)), /^ConfigError: x/, word);
   }
   const tls = z.object({ tls: z.boolean(), key: z.string().nullable() });
   for (const path of [[], ["tls"], ["key"]]) {
     const schema = tls.refine(({ key }) => key !== null, { path, message: "requires a key" });
-    await assert.rejects(load(schema, read("tls: true\nkey: null")), /requires a key/);
+    await assert.rejects(load(schema, document("tls: true\nkey: null")), /requires a key/);
   }
 });
 

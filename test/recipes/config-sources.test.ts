@@ -92,6 +92,27 @@ eachServer(
       assert.deepEqual([cached.fallback?.kind, cached.current.db.password], ["lastGood", "483920"]);
     });
 
+    test("a document has the same values in the lastGood file as in the cluster", async () => {
+      const [client, key] = [await world.connect(), world.prefix()];
+      const schema = z.object({
+        a: z.string().catch("none"),
+        b: z.array(z.string()).catch([]),
+        c: z.array(z.number()),
+      });
+      const lastGood = join(dir, `${world.target.name}-document.json`);
+      for (const text of ["a: null\nb: false\nc: 80", "{"]) {
+        await client.kv.put(key, text);
+        await using config = await loadConfig({
+          schema,
+          sources: [clusterSource(client, { key })],
+          lastGood,
+          logger,
+          timeout: "1m",
+        });
+        assert.deepEqual(config.current, { a: "none", b: [], c: [80] });
+      }
+    });
+
     test("a key can hold a YAML document", async () => {
       const client = await world.connect();
       const prefix = world.prefix();

@@ -77,7 +77,7 @@ export const recipeMutants: readonly RecipeMutant[] = [
   },
   {
     name: "recipes/config-apply-overlaps",
-    description: "`apply` runs twice at once.",
+    description: "Two calls of `apply` overlap.",
     file: "recipes/config/config.ts",
     line: "this.#work.then(work)",
     broken: "Promise.resolve().then(work)",
@@ -103,7 +103,7 @@ export const recipeMutants: readonly RecipeMutant[] = [
     name: "recipes/config-import-quadratic",
     description: "Each imported key causes a validation of all keys.",
     file: "recipes/config/cluster-source.ts",
-    line: "pauseMsPerKey = 1",
+    line: "pauseMsPerKey = 2",
     broken: "pauseMsPerKey = 0",
     killedBy: ["config-convergence", "an import under"],
   },
