@@ -43,6 +43,8 @@ export function parseCommandArguments(
 function errorMessage({ kind, name, arg }: ArgumentError, flags: readonly ClientFlag[]): string {
   const isLong = arg.startsWith("--");
   if (kind === "missing-value") return `flag needs an argument: ${isLong ? arg : `'${name}' in ${arg}`}`;
+  // No flag has white space in its name. This is a value, such as a private key in PEM format, so it is not shown.
+  if (/\s/.test(isLong ? name : arg)) return "unknown flag: a value starts with a dash; put -- before the arguments";
   if (!isLong) return `unknown shorthand flag: '${name}' in ${arg}`;
   const names = flags.map((flag) => flag.name);
   const near = nearestName(name, names);

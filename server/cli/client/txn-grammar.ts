@@ -72,7 +72,8 @@ export async function parseOperation(line: string): Promise<wire.RequestOp> {
     return { request: { $case: "requestDeleteRange", value: readDelete(args, values) } };
   } catch (error) {
     if (!(error instanceof CommandError)) throw error;
-    throw invalid(`invalid txn request: ${line} (${error.message})`);
+    // The rest of the line may be a secret.
+    throw invalid(`invalid txn request: ${line.trim().split(/\s/, 2).join(" ")} (${error.message})`);
   }
 }
 

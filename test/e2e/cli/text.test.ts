@@ -320,6 +320,15 @@ test("a mistyped flag is rejected with a suggestion", async () => {
   await assert.rejects(parseCommand(["get", "--prefx"], commandTable), /unknown flag: --prefx\n.*\t--prefix\n/s);
 });
 
+test("a value that is taken for a flag is not shown, and the error has the remedy", async () => {
+  const isSafe = ({ message }: Error): boolean => message.includes("put -- before") && !message.includes("hunter2");
+  for (const value of ["-----BEGIN PRIVATE KEY-----\nhunter2=\n", "-z hunter2"]) {
+    await assert.rejects(parseCommand(["put", "key", value], commandTable), isSafe);
+    await assert.rejects(parseOperation(`put key ${JSON.stringify(value)}`), isSafe);
+    await parseOperation(`put -- key ${JSON.stringify(value)}`);
+  }
+});
+
 test("the password prompt supports Ctrl-U and echoes nothing", async () => {
   const input = Object.assign(new PassThrough(), { isTTY: true });
   const [output, errors] = [new PassThrough(), new PassThrough()];
