@@ -11,6 +11,9 @@ export interface Variable {
   readonly isInjected: boolean;
 }
 
+/** Removes what a variable's name cannot express: case and punctuation. */
+export const fold = (name: string): string => name.toLowerCase().replace(/[^\p{L}\p{N}]/gu, "");
+
 const isMixedCase = (name: string): boolean => /^(?=.*[a-z])(?=.*[A-Z])\w+$/.test(name);
 
 const toCamelCase = (name: string): string =>

@@ -22,7 +22,7 @@ import { passEnvFlag, programEnvironment, rejectProgramFlags, stopTimeoutFlag } 
 import { SignalForwarder } from "../process/signals.ts";
 import { checkFlags, readCheck } from "../service/checks.ts";
 import { configCommand, keysFlag, readKeys, readLabels } from "./arguments.ts";
-import { toVariables } from "./environment.ts";
+import { overrideVariables, toVariables } from "./environment.ts";
 import { updateFile } from "./rendered-file.ts";
 import { Supervisor } from "./supervisor.ts";
 import { parseTemplate } from "./template.ts";
@@ -67,6 +67,7 @@ function readSource(
     throw badArguments(`--${unused.name} requires --${watchFlag} and --source release`);
   }
   if (kind !== "release") return (client) => clusterSource(client, kind === "key" ? { key: name } : { prefix: name });
+  if (name.endsWith("/")) throw badArguments(`invalid configuration name ${name}: for plain keys, add --source prefix`);
   const instance = flags.string("instance") || undefined;
   const options = { report, instance, check, labels: readLabels(context, "labels"), encryptionKeys };
   // A single render is a step of a script, which must fail rather than continue with older values.
@@ -306,7 +307,7 @@ async function runProgram(
       }
       // Remember the variables of the first run only. A later run is a restart, which `apply` itself verifies.
       first = supervisor.hasStarted ? undefined : variables;
-      await supervisor.apply({ ...inherited, ...variables });
+      await supervisor.apply(overrideVariables(inherited, variables));
     },
   }).catch(async (error: unknown) => {
     if (!signals.stop.aborted) throw error;

@@ -1,6 +1,6 @@
 // Converts configuration values to environment variables for `config exec`. The names are those that `envSource` reads.
 import { isTree, pathText } from "../../../recipes/config/config-tree.ts";
-import { variableName } from "../../../recipes/config/config-variables.ts";
+import { fold, variableName } from "../../../recipes/config/config-variables.ts";
 import type { ConfigTree } from "../../../recipes/index.ts";
 
 /** Linux's limit for one `NAME=value` string, including its terminator (MAX_ARG_STRLEN). */
@@ -31,4 +31,13 @@ export function toVariables(values: ConfigTree, prefix: string): Record<string, 
   };
   visit(values, []);
   return Object.fromEntries([...variables].map(([name, { text }]) => [name, text]));
+}
+
+/** Adds `variables` to `inherited`. `APP_baseURL` also replaces `APP_BASE_URL`, which names the same setting. */
+export function overrideVariables<T>(inherited: Record<string, T>, variables: Record<string, string>) {
+  const settingOf = (name: string): string => name.split("__").map(fold).join("__");
+  const mixedCase = Object.keys(variables).filter((name) => name !== name.toUpperCase());
+  const replaced = new Set(mixedCase.map(settingOf));
+  const kept = Object.entries(inherited).filter(([name]) => !replaced.has(settingOf(name)));
+  return { ...Object.fromEntries(kept), ...variables };
 }

@@ -1,7 +1,16 @@
 // `quorate config render` and `quorate config exec`, with auth enabled.
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
-import { existsSync, lstatSync, readdirSync, readFileSync, statSync, symlinkSync, writeFileSync } from "node:fs";
+import {
+  existsSync,
+  lstatSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  statSync,
+  symlinkSync,
+  writeFileSync,
+} from "node:fs";
 import { open } from "node:fs/promises";
 import { join } from "node:path";
 import { after, before, describe, type TestContext, test } from "node:test";
@@ -137,6 +146,22 @@ for (const target of targets()) {
       assert.deepEqual((await cluster.json(["status", name]))["instances"], []);
     });
 
+    test("render --watch retries a failed reload of plain keys", async (t) => {
+      const files = createFiles(t, "{{mode}}\n");
+      const blocker = join(files.dir, "blocker");
+      await cluster.root.kv.put("plain/retried/mode", "one");
+      const args = ["render", "plain/retried/", ...files.flags, `${files.reload} && test ! -e ${blocker}`, "--watch"];
+      assert.match((await cluster.run("app", args)).stderr, /add --source prefix/);
+      const renderer = cluster.start(t, "app", [...args, "--source=prefix"]);
+      await renderer.waitForOutput("watching");
+      writeFileSync(blocker, "");
+      await cluster.root.kv.put("plain/retried/mode", "two");
+      await renderer.waitForOutput("rejected a configuration update");
+      rmSync(blocker);
+      await waitFor("the retry succeeds", () => renderer.stderr.includes("valid again"), 60_000);
+      assert.equal(files.read(), "two\n");
+    });
+
     test("exec passes values but not keys, returns the exit status, and starts from its cache", async (t) => {
       const { publish, run, start } = cluster;
       const [name, env] = ["config/env", { QUORATECTL_ENCRYPTION_KEYS: generateEncryptionKey() }];
@@ -153,6 +178,11 @@ for (const target of targets()) {
       const offline = ["exec", "--endpoints=127.0.0.1:1", "--command-timeout=100ms", "--env-prefix=", ...args.slice(1)];
       const cached = await run("app", [...offline, `echo $DB__PASSWORD >${result}`], { env });
       assert.deepEqual([cached.status, readFileSync(result, "utf8")], [0, "hunter2\n"], cached.stderr);
+      await publish(name, { baseURL: "new" }, [], env);
+      const listed = await run("app", ["exec", name, "--", "/bin/sh", "-c", `env | grep ^APP_ | sort >${result}`], {
+        env: { ...env, APP_BASE_URL: "old", APP_OTHER: "kept" },
+      });
+      assert.equal(readFileSync(result, "utf8"), "APP_OTHER=kept\nAPP_baseURL=new\n", listed.stderr);
       const absent = await run("app", ["exec", name, "--", join(dir, "absent")], { env });
       assert.equal(absent.status, 1);
       assert.match(absent.stderr, /^Error: failed to run .*absent: .*ENOENT/);
