@@ -2,9 +2,9 @@
 import type { Clock } from "../../sdk/internal/clock.ts";
 import { yieldIfBusy } from "../../sdk/internal/time-slice.ts";
 import { type ConfigSourceState, type SourceProblem, treeOf } from "./config-sources.ts";
-import { type ConfigTree, isTree, mergeTrees, type Path, pathId, valueAt } from "./config-tree.ts";
-import { parseDocument, readingsOf, type SourceTexts, yamlMapping } from "./config-value.ts";
-import type { Variable } from "./config-variables.ts";
+import { type ConfigTree, isReserved, isTree, mergeTrees, type Path, pathId, valueAt } from "./config-tree.ts";
+import { isUnsafeInteger, parseDocument, readingsOf, type SourceTexts, yamlMapping } from "./config-value.ts";
+import { type Variable, variableName } from "./config-variables.ts";
 import type { SchemaNode } from "./schema-node.ts";
 
 export type Checked<T> = { readonly value: T } | { readonly issues: readonly SourceProblem[] };
@@ -40,6 +40,8 @@ export class ConfigBinder {
   readonly #choices = new Map<string, Choice>();
   /** The values of the current attempt that have several readings. */
   #ambiguous: [node: SchemaNode, layer: number, choice: Choice][] = [];
+  /** The objects of the current attempt that several branches of the schema describe. */
+  readonly #unions = new Set<SchemaNode>();
   readonly #searches = new Map<string, Iterator<void>>();
   /** The names that matched each part of each variable in the current attempt. */
   #matches: [parent: SchemaNode, part: string, names: readonly string[] | undefined][] = [];
@@ -61,6 +63,12 @@ export class ConfigBinder {
     for (let attempt = 1; attempt <= maxAttempts; attempt++) {
       const bound = await this.#bindStates();
       const input = mergeTrees(bound.map(({ tree }) => tree));
+      // The other branches of a tagged union may have suggested the wrong names and readings.
+      if ([...this.#unions].filter((node) => node.narrow(valueAt(input, node.path))).length > 0) {
+        this.#choices.clear();
+        this.#searches.clear();
+        continue;
+      }
       // Only the reads count: the output may contain proxies, and some schemas throw on them.
       if (this.#needsReads) await check(this.#root.observe(input));
       // The reads, or a later source, may have revealed the name of a variable.
@@ -78,6 +86,7 @@ export class ConfigBinder {
 
   async #bindStates(): Promise<readonly BoundState[]> {
     this.#ambiguous = [];
+    this.#unions.clear();
     this.#matches = [];
     this.#bound = this.#states.map(({ tree }) => ({ tree, variables: new Map(), undeclared: [], problems: [] }));
     for (const [index, state] of this.#states.entries()) {
@@ -89,14 +98,21 @@ export class ConfigBinder {
   }
 
   #nameVariables(variables: readonly Variable[], bound: BoundState): Omit<ConfigSourceState, "revision"> {
-    const entries: [Path, string][] = [];
+    const byNode = new Map<SchemaNode, Variable>();
     for (const variable of variables) {
       const node = this.#nodeOf(variable, bound.problems);
       this.#needsReads ||= !node.isDescribed;
       if (variable.isInjected && !this.#root.declared.has(node.path[0]!)) continue;
-      for (const { path } of node.lineage) bound.variables.set(pathId(path), variable);
-      entries.push([node.path, variable.text]);
+      const other = byNode.get(node);
+      // Without a prefix, the other one may belong to the system, as HOSTNAME does beside HOST_NAME.
+      const usual = other && [other, variable].find(({ name }) => name === variableName("", node.path));
+      if (other && !usual) {
+        bound.problems.push({ path: node.path, message: `${variable.name} conflicts with ${other.name}; unset one` });
+      }
+      byNode.set(node, usual ?? variable);
+      for (const { path } of node.lineage) bound.variables.set(pathId(path), usual ?? variable);
     }
+    const entries = [...byNode].map(([{ path }, { text }]) => [path, text] as const);
     const named = treeOf(entries.sort(([a], [b]) => a.length - b.length));
     for (const { path } of named.problems) bound.problems.push({ path, message: "conflicts with another variable" });
     return named;
@@ -129,9 +145,13 @@ export class ConfigBinder {
       return document ? this.#bindValue(document.tree, node, layer, document.texts, []) : parsed;
     }
     if ((!isTree(value) && !Array.isArray(value)) || node.path.length >= maxDepth) return value;
+    if (node.isUnion) this.#unions.add(node);
     const entries: [string, unknown][] = [];
     for (const [name, inner] of Object.entries(value)) {
       await yieldIfBusy(this.#clock);
+      // The merge would drop it.
+      if (isReserved(name))
+        this.#bound[layer]!.problems.push({ path: node.child(name).path, message: "reserved property name" });
       if (isTree(value) && inner !== undefined && !node.declared.has(name)) {
         this.#needsReads ||= !node.child(name).isDescribed;
         this.#bound[layer]!.undeclared.push([node, name]);
@@ -143,11 +163,10 @@ export class ConfigBinder {
   }
 
   async #read(parsed: unknown, text: string | undefined, node: SchemaNode, layer: number): Promise<unknown> {
-    if (text === undefined && typeof parsed !== "string") return parsed;
+    if (text === undefined && typeof parsed !== "string" && !isUnsafeInteger(parsed)) return parsed;
     const id = JSON.stringify([layer, node.path, parsed]);
     if (!this.#choices.has(id)) {
-      const { isDocument } = this.#states[layer]!;
-      const readings = await node.select(readingsOf(parsed, text, isDocument), isDocument);
+      const readings = await node.select(readingsOf(parsed, text, this.#states[layer]!.isDocument));
       this.#choices.set(id, { id, readings, index: 0 });
     }
     const choice = this.#choices.get(id)!;

@@ -1,5 +1,5 @@
 // Merging, comparing and masking of unvalidated configuration trees.
-import { isDeepStrictEqual } from "node:util";
+import { inspect, isDeepStrictEqual } from "node:util";
 import { anyName, type Path, type Pattern, parseStoredPattern, pathText } from "./config-path.ts";
 
 export { type Path, pathText };
@@ -155,9 +155,14 @@ interface PatternNode {
 /** Placeholder for secret values. */
 export const masked = "***";
 
-/** Returns a copy of `value` with secrets masked. */
+/** Whether `value` is an instance of a class, such as `Map` or `URL`, which has no paths below it. */
+const isInstance = (value: unknown): value is object =>
+  typeof value === "object" && value !== null && !isTree(value) && !Array.isArray(value);
+
+/** Returns a copy of `value` with secrets masked. An instance of a class that may hold one is masked as a whole. */
 export function maskSecrets(value: unknown, secrets: PathPatterns, at: Path = []): unknown {
   if (at.length > 0 && secrets.has(at)) return value === undefined ? undefined : masked;
+  if (isInstance(value) && secrets.touches(at)) return masked;
   if (Array.isArray(value)) return value.map((item, index) => maskSecrets(item, secrets, [...at, String(index)]));
   if (!isTree(value)) return value;
   const copy: Record<string, unknown> = {};
@@ -195,9 +200,14 @@ export const secretTextsOf = (value: unknown, secrets: PathPatterns): string[] =
   findPaths(value, (_, path) => secrets.has(path)).flatMap((path) => textsOf(valueAt(value, path)));
 
 /** Returns whether `value` is one of the secret `texts`, or contains one, as a connection string does. */
-export const quotesAny = (value: unknown, texts: readonly string[]): boolean =>
-  isText(value) &&
-  texts.some((text) => (text.length < minEmbeddedLength ? String(value) === text : String(value).includes(text)));
+export function quotesAny(value: unknown, texts: readonly string[]): boolean {
+  if (!isText(value) && !isInstance(value)) return false;
+  const shown = isText(value) ? String(value) : inspect(value, inFull);
+  return texts.some((text) => (text.length < minEmbeddedLength ? shown === text : shown.includes(text)));
+}
+
+/** Neither truncates nor wraps a string. The depth is limited because an instance may refer to the whole application. */
+const inFull = { depth: 6, maxArrayLength: null, maxStringLength: null, breakLength: Number.POSITIVE_INFINITY };
 
 /** Masks the secrets of `trees` where `text` quotes them. */
 export function redactText(text: string, trees: readonly unknown[], secrets: PathPatterns): string {

@@ -1,4 +1,4 @@
-// Validates the merged sources of a configuration. It has no side effects, and its errors contain no secrets.
+// Validates the merged sources of a configuration. Its errors contain no secrets.
 import type { StandardSchema } from "../../sdk/index.ts";
 import { systemClock } from "../../sdk/internal/clock.ts";
 import { plainIssues } from "../../sdk/internal.ts";
@@ -20,7 +20,8 @@ import {
 } from "./config-tree.ts";
 import { isServiceLink, variableName } from "./config-variables.ts";
 import type { SavedSource } from "./last-good.ts";
-import { hintsOf, SchemaNode } from "./schema-node.ts";
+import { hintsOf } from "./schema-hints.ts";
+import { SchemaNode } from "./schema-node.ts";
 
 /** A configuration source and its current status. */
 export interface Slot {
@@ -72,7 +73,7 @@ export class ConfigValidator<T> {
     const { bound } = outcome;
     for (const [index, state] of all.entries()) this.#trees.set(state, bound[index]!.tree);
     const output = "value" in outcome ? outcome.value : undefined;
-    const unread = bound.flatMap((state, index) => unreadNames(sources[index]!, state, output));
+    const unread = bound.flatMap((state, index) => unreadNames(sources[index]!, state, output, this.#secrets));
     if ("value" in outcome)
       return { value: outcome.value, warnings: unread.map((one) => ConfigError.of([one]).message) };
     const secrets = [...all, ...bound].flatMap(({ tree }) => secretTextsOf(tree, this.#secrets));
@@ -135,7 +136,13 @@ function originOf({ name }: SourceImplementation, { variables }: BoundState, pat
   return `${name} variable ${variable.name}${remedy}`;
 }
 
-function unreadNames(source: SourceImplementation, state: BoundState, output: unknown): ConfigIssue[] {
+/** Also adds the names that are misspelled secrets to `secrets`, because some schemas pass unread settings on. */
+function unreadNames(
+  source: SourceImplementation,
+  state: BoundState,
+  output: unknown,
+  secrets: PathPatterns,
+): ConfigIssue[] {
   const prefix = state.variables.get(pathId([]))?.prefix;
   // Without a prefix, most variables belong to other programs.
   const unread = state.undeclared.filter(
@@ -143,6 +150,7 @@ function unreadNames(source: SourceImplementation, state: BoundState, output: un
   );
   return unread.slice(0, maxUnreadNames).map(([node, name]) => {
     const [path, nearest] = [[...node.path, name], node.nearest(name)];
+    if (nearest && secrets.touches(nearest)) secrets.add(path);
     let meant = nearest && pathText(nearest);
     if (source.kind === "live" && typeof source.location?.range === "object") meant = nearest?.join("/");
     if (nearest && state.variables.has(pathId(path))) meant = variableName(prefix!, nearest);

@@ -72,12 +72,15 @@ export function parseValue(text: string): unknown {
 /** Stands for the YAML mapping in a text, which is only parsed if that reading is chosen. */
 export const yamlMapping: ConfigTree = Object.freeze({});
 
+/** Such a number may differ from the digits that it prints, so `BigInt` needs the text. */
+export const isUnsafeInteger = (value: unknown): boolean => Number.isInteger(value) && !Number.isSafeInteger(value);
+
 /** Returns what a parsed value may mean, in order of preference. `entry` is its entry in {@link SourceTexts}. */
 export function readingsOf(parsed: unknown, entry: string | undefined, isDocument = false): readonly unknown[] {
   const isSpelledNumber = typeof parsed === "string" && entry !== undefined && !entry.includes('"');
   const text = isSpelledNumber ? parsed : (entry ?? String(parsed));
   const word = text.trim();
-  const readings = new Set([parsed, text]);
+  const readings = new Set(isUnsafeInteger(parsed) ? [text, parsed] : [parsed, text]);
   if (/^["[{]/.test(word)) return [...readings];
   const isDecimal = /^[+-]?(\d+(\.\d*)?|\.\d+)(e[+-]?\d+)?$/i.test(word) && !isOutOfRange(word.replace(/^\+/, ""));
   if (isDecimal || isSpelledNumber) readings.add(Number(entry ?? word));
@@ -85,7 +88,7 @@ export function readingsOf(parsed: unknown, entry: string | undefined, isDocumen
   if (/^(false|0|no|off)$/i.test(word)) readings.add(false);
   if (/:\s/.test(text)) readings.add(yamlMapping);
   // In a document, `origins: false` is not meant as a list.
-  if (isDocument && (parsed === null || typeof parsed === "boolean")) return [...readings];
+  if (isDocument && typeof parsed === "boolean") return [...readings];
   // Several lines without commas are a list in another syntax, not a single item.
   const items = word.split(",").flatMap((item) => item.trim() || []);
   if (!items.some((item) => item.includes("\n"))) readings.add(items);
@@ -197,6 +200,8 @@ export async function parseDocument(source: string): Promise<ParsedDocument> {
   const texts: Record<string, string> = {};
   for (const scalar of scalars) {
     const isText = typeof scalar.value === "number" && isLossy(scalar);
+    // Tools write null for a setting that is not set, so it must not become the string "null".
+    if (scalar.value === null) continue;
     if (isText) Reflect.set(valueAt(tree, scalar.path.slice(0, -1)) as object, scalar.path.at(-1)!, scalar.text);
     texts[pathId(scalar.path)] = isText ? String(scalar.value) : scalar.text;
   }

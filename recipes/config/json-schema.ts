@@ -11,14 +11,11 @@ interface JsonSchemaExport {
 type ZodOverride = (part: { readonly zodSchema: unknown; jsonSchema: Schema }) => void;
 
 /** Returns the JSON Schema of the schema's input, or `undefined` if its library has no export. The library may throw. */
-export function jsonSchemaOf(schema: StandardSchema, override: ZodOverride): Schema | undefined {
+export function jsonSchemaOf(schema: StandardSchema, override?: ZodOverride): Schema | undefined {
   // Zod and Valibot then accept anything for types that JSON Schema cannot express, instead of throwing.
   const libraryOptions = { unrepresentable: "any", errorMode: "ignore", override };
   return (schema["~standard"] as JsonSchemaExport).jsonSchema?.input({ target: "draft-2020-12", libraryOptions });
 }
-
-export const isZodPreprocessor = (zodSchema: unknown): boolean =>
-  valueAt(zodSchema, ["_zod", "def", "in", "_zod", "def", "type"]) === "transform";
 
 /** Returns `schemas` and the subschemas that apply to the same value. */
 export function branchesOf(schemas: readonly unknown[], root: Schema): Schema[] {

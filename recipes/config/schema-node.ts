@@ -1,48 +1,10 @@
 // What a schema expects at each path. These are only hints: `validate` decides whether a configuration is valid.
 import { isDeepStrictEqual } from "node:util";
 import type { Schema } from "@cfworker/json-schema";
-import type { StandardSchema } from "../../sdk/index.ts";
 import { isTypo } from "../../sdk/internal/options.ts";
-import { validate } from "../../sdk/internal.ts";
 import { isTree, type Path, valueAt } from "./config-tree.ts";
-import { branchesOf, childrenOf, isZodPreprocessor, jsonSchemaOf } from "./json-schema.ts";
-
-/** Describes the schema's input as JSON Schema, as far as its library allows. */
-export function hintsOf(schema: StandardSchema): Schema {
-  const preprocessors: unknown[] = [];
-  try {
-    const exported = jsonSchemaOf(schema, ({ zodSchema, jsonSchema }) => {
-      // The export keeps only JSON, so it refers to the preprocessor by its index.
-      if (isZodPreprocessor(zodSchema)) jsonSchema["preprocessor"] = preprocessors.push(zodSchema) - 1;
-    });
-    if (exported !== undefined) return { ...exported, preprocessors };
-    return schema["~standard"].vendor === "valibot" ? describeValibot(schema) : {};
-  } catch {
-    // The library cannot export this schema. Its reads and issues still guide the binding.
-    return {};
-  }
-}
-
-/** Valibot's own export is a separate package, but its schemas are plain objects with public properties. */
-function describeValibot(schema: object): Schema {
-  const { type = "", literal } = schema as { type?: string; literal?: unknown };
-  const { options, items } = schema as Record<string, object[]>;
-  const { wrapped, entries, key = {}, value, item, rest } = schema as Record<string, object>;
-  const each = (schemas: readonly object[] = []): Schema[] => schemas.map(describeValibot);
-  if (/^(string|number|boolean|null)$/.test(type)) return { type } as Schema;
-  if (/^(literal|picklist|enum)$/.test(type)) return { enum: options ?? [literal] };
-  if (options) return { anyOf: each(options) };
-  if (wrapped) return { anyOf: each(/^null/.test(type) ? [wrapped, { type: "null" }] : [wrapped]) };
-  if (item ?? items) return { type: "array", prefixItems: each(items), items: describeValibot(item ?? rest ?? {}) };
-  if (!entries && type !== "record") return {};
-  const properties = Object.entries(entries ?? {}).map(([name, inner]) => [name, describeValibot(inner)]);
-  const propertyNames = describeValibot(key);
-  const additionalProperties = !/^(strict_)?object$/.test(type) && describeValibot(value ?? rest ?? {});
-  return { type: "object", properties: Object.fromEntries(properties), additionalProperties, propertyNames };
-}
-
-/** Removes what a variable's name cannot express: case and punctuation. */
-const fold = (name: string): string => name.toLowerCase().replace(/[^\p{L}\p{N}]/gu, "");
+import { fold } from "./config-variables.ts";
+import { branchesOf, childrenOf } from "./json-schema.ts";
 
 /** A set of names that can be searched regardless of case and punctuation. */
 class Names extends Set<string> {
@@ -58,16 +20,28 @@ class Names extends Set<string> {
   }
 }
 
+const constantsOf = (schema: Schema): readonly unknown[] | undefined =>
+  "const" in schema ? [schema.const] : schema.enum;
+
 function fits(value: unknown, schema: Schema): boolean {
-  const choices = "const" in schema ? [schema.const] : schema.enum;
   const type = value === null ? "null" : Array.isArray(value) ? "array" : typeof value;
-  return choices?.includes(value) ?? String(schema.type).replace("integer", "number").includes(type);
+  return constantsOf(schema)?.includes(value) ?? String(schema.type).replace("integer", "number").includes(type);
 }
 
-/** Passes a copy, because a preprocessor may change its input. */
-const outputOf = async (schema: StandardSchema, input: unknown) => validate(schema, structuredClone(input));
+type Preprocessor = (input: unknown, context: object) => unknown;
 
-const typeKeywords = ["type", "const", "enum", "$ref", "allOf", "anyOf", "oneOf"];
+/** Returns `undefined` if the preprocessor throws. It gets a copy, because it may change its input. */
+async function outputOf(preprocess: Preprocessor, input: unknown): Promise<unknown> {
+  try {
+    return await preprocess(structuredClone(input), { issues: [], addIssue() {} });
+  } catch {
+    // The validation reports the error if this reading is tried.
+    return undefined;
+  }
+}
+
+const referenceKeywords = ["$ref", "allOf", "anyOf", "oneOf"];
+const typeKeywords = ["type", "const", "enum", ...referenceKeywords];
 
 /** One path of a configuration, during one binding. */
 export class SchemaNode {
@@ -75,11 +49,11 @@ export class SchemaNode {
   /** The nodes from the root to this one. */
   readonly lineage: readonly SchemaNode[];
   /** The properties in the JSON Schema, and the names that the validator has read. */
-  readonly declared = new Names();
+  declared = new Names();
   /** The names that the sources have, apart from variables. */
   readonly supplied = new Names();
   readonly #root: Schema;
-  readonly #branches: readonly Schema[];
+  #branches: readonly Schema[] = [];
   readonly #children = new Map<string, SchemaNode>();
   #isRead = false;
   #isListed = false;
@@ -88,10 +62,37 @@ export class SchemaNode {
     this.path = path;
     this.lineage = [...above, this];
     this.#root = root;
-    this.#branches = branchesOf(schemas, root);
-    for (const { properties = {}, propertyNames } of this.#branches) {
+    this.#useBranches(branchesOf(schemas, root));
+  }
+
+  #useBranches(branches: readonly Schema[]): void {
+    this.#branches = branches;
+    this.#children.clear();
+    this.declared = new Names();
+    for (const { properties = {}, propertyNames } of branches) {
       for (const name of [...Object.keys(properties), ...(propertyNames?.enum ?? [])]) this.declared.add(String(name));
     }
+  }
+
+  /** Drops the branches of a union that a tag in `value` rules out, and returns whether there were any. */
+  narrow(value: unknown): boolean {
+    for (const [name, tag] of isTree(value) ? Object.entries(value) : []) {
+      if (typeof tag === "object") continue;
+      const accepts = this.#branches.map(({ properties }) => this.#acceptsTag(valueAt(properties, [name]), tag));
+      // If no branch has the tag, the schema may convert it.
+      if (!accepts.includes(true) || !accepts.includes(false)) continue;
+      this.#useBranches(this.#branches.filter((_, at) => accepts[at] !== false));
+      return true;
+    }
+    return false;
+  }
+
+  /** Returns `undefined` unless `schema` accepts only constants. */
+  #acceptsTag(schema: unknown, tag: unknown): boolean | undefined {
+    const leaves = branchesOf([schema], this.#root).filter((part) => !referenceKeywords.some((word) => word in part));
+    if (leaves.length === 0 || !leaves.every(constantsOf)) return undefined;
+    // The tag may not have its final reading yet.
+    return leaves.flatMap(constantsOf).some((constant) => String(constant) === String(tag));
   }
 
   child(name: string): SchemaNode {
@@ -116,26 +117,26 @@ export class SchemaNode {
     return this.#branches.filter(({ properties }) => properties).length > 1;
   }
 
-  get preprocessor(): StandardSchema | undefined {
-    return this.#branches.map((schema) => this.#root["preprocessors"]?.[schema["preprocessor"]]).find(Boolean);
+  get preprocessor(): Preprocessor | undefined {
+    return this.#branches.map((schema) => schema["preprocess"]).find(Boolean);
   }
 
   /** Returns the readings to try, best first. A coercing schema would accept one of the wrong type. */
-  async select(readings: readonly unknown[], isDocument = false): Promise<readonly unknown[]> {
+  async select(readings: readonly unknown[]): Promise<readonly unknown[]> {
     const fitting = readings.filter((reading) => this.#branches.some((schema) => fits(reading, schema)));
     // A refinement that rejects null must not get "null" instead.
     if (fitting[0] === null) return [null];
-    // A schema may replace a document's null, although its types exclude it.
-    if (isDocument && readings[0] === null) return [null, ...(await this.select(readings.slice(1)))];
-    const preprocessor = this.preprocessor;
-    if (preprocessor !== undefined) {
-      // The types describe its output. It usually expects text, unless it returns the typed value unchanged.
-      const typed = typeof fitting[0] === "boolean" ? fitting[0] : readings[0];
-      const output = await outputOf(preprocessor, typed).catch(() => undefined);
-      const first = isDeepStrictEqual(output, typed) ? [typed] : [];
-      return [...new Set([...first, ...readings.filter((reading) => typeof reading === "string"), ...readings])];
-    }
     const isTyped = this.isDescribed && this.#branches.every((schema) => typeKeywords.some((word) => word in schema));
+    const preprocess = this.preprocessor;
+    if (preprocess !== undefined) {
+      // The types describe its output. It gets the text first, unless it has nothing to add to the typed reading.
+      const texts = readings.filter((reading) => typeof reading === "string");
+      const typed = isTyped ? fitting[0] : readings[0];
+      const isPlain = typed === readings[0] || typeof typed === "boolean";
+      const isEnough = isPlain || typeof (await outputOf(preprocess, texts[0])) === "string";
+      const isKept = typed !== undefined && isEnough && isDeepStrictEqual(await outputOf(preprocess, typed), typed);
+      return [...new Set([...(isKept ? [typed] : []), ...texts, ...readings])];
+    }
     if (!isTyped) return [...new Set([...fitting, ...readings])];
     if (fitting.length > 0) return fitting;
     // The schema may convert text itself.

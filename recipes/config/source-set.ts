@@ -220,7 +220,9 @@ export class SourceSet {
     };
     const explain = ({ message, issues }: ConfigError): ConfigError => {
       const text = `${error.message}; the last good configuration is also invalid: ${message}`;
-      return new ConfigError("CONFIG_INVALID", text, issues, { cause: error });
+      // The cluster may still deliver valid values if it is only unavailable.
+      const code = error.code === "CONFIG_UNAVAILABLE" ? error.code : "CONFIG_INVALID";
+      return new ConfigError(code, text, issues, { cause: error, retryable: error.retryable });
     };
     const states = this.slots.map(({ source, state, saved }) =>
       source.kind === "static" ? state : (saved ?? silence),

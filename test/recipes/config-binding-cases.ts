@@ -3,6 +3,7 @@ import { type } from "arktype";
 import Joi from "joi";
 import * as v from "valibot";
 import { z } from "zod";
+import { z as mini } from "zod/mini";
 import { z as z3 } from "zod/v3";
 import type { StandardSchema } from "../../sdk/index.ts";
 import { fc } from "../support/fast-check.ts";
@@ -50,26 +51,57 @@ interface Library extends Record<ScalarKind, () => unknown> {
   object(fields: never): unknown;
   optional(schema: never): unknown;
   required?(schema: never): unknown;
+  finish?(schema: StandardSchema): StandardSchema;
 }
 
+/** Leaves only `validate`, which is all that Standard Schema requires. */
+const withoutTypes = (schema: StandardSchema): StandardSchema => ({
+  "~standard": { version: 1, vendor: "test", validate: schema["~standard"].validate },
+});
+
+const dropEmpty = (value: unknown): unknown => (value === "" ? undefined : value);
+const countIssues = ({ error }: { error: { issues: readonly unknown[] } }): number => -error.issues.length;
+
+/** Both majors have these functions, but their types differ. */
+const zodStyles = (title: string, zod: typeof z): Record<string, Library> => ({
+  [title]: zod,
+  [`${title} that accepts anything`]: {
+    ...zod,
+    string: zod.coerce.string,
+    number: () => zod.number().catch(-7),
+    boolean: zod.coerce.boolean,
+    array: (item: z.ZodType) => zod.array(item).catch([]),
+  },
+  [`${title} with callbacks and unions`]: {
+    ...zod,
+    number: () => zod.number().readonly().catch(countIssues),
+    boolean: () => zod.lazy(() => zod.coerce.boolean().refine(() => true)),
+    object: (fields: z.ZodRawShape) => zod.union([zod.object({ other: zod.number() }), zod.object(fields)]),
+  },
+  [`${title} with preprocessors`]: {
+    ...zod,
+    number: () => zod.preprocess(dropEmpty, zod.number().catch(-7)),
+    boolean: () => zod.preprocess(dropEmpty, zod.coerce.boolean()),
+    array: (item: z.ZodType) => zod.preprocess((value) => value ?? [], zod.array(item).catch([])),
+  },
+});
+
 export const libraries: Readonly<Record<string, Library>> = {
-  zod: z,
-  "zod that accepts anything": {
-    ...z,
-    string: z.coerce.string,
-    number: () => z.number().catch(-7),
-    boolean: z.coerce.boolean,
+  ...zodStyles("zod", z),
+  ...zodStyles("zod 3", z3 as unknown as typeof z),
+  "zod/mini that accepts anything": {
+    array: mini.array,
+    object: mini.object,
+    optional: mini.optional,
+    string: mini.coerce.string,
+    number: () => mini.catch(mini.number(), -7),
+    boolean: mini.coerce.boolean,
   },
-  "zod with preprocessors": {
-    ...z,
-    number: () => z.preprocess((value) => (value === "" ? undefined : value), z.number()),
-    boolean: () => z.preprocess((value) => (value === "" ? undefined : value), z.coerce.boolean()),
-  },
-  "zod 3, which has no JSON Schema": z3,
+  "a library that declares no types": { ...z3, finish: withoutTypes },
   Valibot: v,
   "Valibot with fallbacks and unions": {
     ...v,
-    number: () => v.fallback(v.number(), -7),
+    number: () => v.lazy(() => v.fallback(v.number(), -7)),
     object: (fields: v.ObjectEntries) => v.union([v.object({ other: v.number() }), v.object(fields)]),
   },
   ArkType: {
@@ -91,11 +123,37 @@ export const libraries: Readonly<Record<string, Library>> = {
   },
 };
 
+/** Builds a union of objects with the given fields. Their field `kind` is `k0`, `k1` and so on. */
+type TaggedUnion = (branches: readonly Record<string, never>[]) => unknown;
+
+const zodUnion =
+  (zod: typeof z): TaggedUnion =>
+  (branches) => {
+    const objects = branches.map((fields, at) => zod.object({ ...fields, kind: zod.literal(`k${at}`) }));
+    return zod.discriminatedUnion("kind", objects as never);
+  };
+
+/** By the name of a library. */
+export const taggedUnions: Readonly<Record<string, TaggedUnion>> = {
+  "zod that accepts anything": zodUnion(z),
+  "zod 3 that accepts anything": zodUnion(z3 as unknown as typeof z),
+  Valibot: (branches) =>
+    v.variant(
+      "kind",
+      branches.map((fields, at) => v.object({ ...fields, kind: v.literal(`k${at}`) })),
+    ),
+};
+
 export function schemaOf(shape: Shape, library: Library): StandardSchema {
-  if (shape.kind === "list") return library.array(schemaOf(shape.item, library) as never) as StandardSchema;
+  const schema = partOf(shape, library);
+  return library.finish?.(schema) ?? schema;
+}
+
+function partOf(shape: Shape, library: Library): StandardSchema {
+  if (shape.kind === "list") return library.array(partOf(shape.item, library) as never) as StandardSchema;
   if (shape.kind !== "object") return library[shape.kind]() as StandardSchema;
   const fields = shape.fields.map(({ name, shape: inner, isOptional }) => {
-    const schema = schemaOf(inner, library) as never;
+    const schema = partOf(inner, library) as never;
     return [name, isOptional ? library.optional(schema) : (library.required?.(schema) ?? schema)];
   });
   return library.object(Object.fromEntries(fields) as never) as StandardSchema;
@@ -132,7 +190,7 @@ function write(shape: Shape, choose: Choose, isItem = false): Written {
   }
   if (shape.kind === "string") {
     const text = choose(isItem ? words : [...words, ...phrases]);
-    return { value: text, text, yaml: words.includes(text) ? text : JSON.stringify(text) };
+    return { value: text, text, yaml: words.includes(text) && text !== "null" ? text : JSON.stringify(text) };
   }
   const text = choose(spellings[shape.kind]);
   return { value: shape.kind === "number" ? Number(text) : /^(t|1|y|on)/i.test(text), text, yaml: text };

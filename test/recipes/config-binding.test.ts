@@ -23,7 +23,9 @@ import {
   type Setting,
   schemaOf,
   settingsOf,
+  taggedUnions,
 } from "./config-binding-cases.ts";
+import { silent } from "./releases-support.ts";
 
 type Texts = Record<string, string>;
 type State = ConfigSourceState | Promise<ConfigSourceState>;
@@ -105,7 +107,8 @@ for (const [title, library] of Object.entries(libraries)) {
             const result = await inner.validate(input);
             return result.issues ? result : last(JSON.stringify(result.value));
           };
-          return { ...schema, "~standard": { ...inner, validate } };
+          const standard = { value: { ...inner, validate } };
+          return Object.create(null, { ...Object.getOwnPropertyDescriptors(schema), "~standard": standard });
         };
         const sources = [envSource({ prefix: "SHOP_", variables: { [`SHOP_${variable}`]: text } })];
         const options = { sources, secrets: [pathText([name])] };
@@ -126,6 +129,96 @@ for (const [title, library] of Object.entries(libraries)) {
     }
   });
 }
+
+for (const [title, unionOf] of Object.entries(taggedUnions)) {
+  test(`${title}: only the branch that the tag selects gives names and types`, async () => {
+    const format = fc.constantFrom(...Object.keys(formats));
+    const shapes = fc.array(objectShape(1), { minLength: 2, maxLength: 3 });
+    const property = fc.asyncProperty(shapes, format, format, fc.gen(), async (shapes, first, second, generate) => {
+      const choose: Choose = (choices) => choices[generate(fc.nat, choices.length - 1)]!;
+      const fields = shapes.map((shape) => (shape.kind === "object" ? shape.fields : []));
+      const branches = fields.map((list) =>
+        Object.fromEntries(list.map(({ name, shape }) => [name, schemaOf(shape, libraries[title]!) as never])),
+      );
+      const at = choose([...shapes.keys()]);
+      const setting = (name: string, text: string): Setting => ({ path: [name], value: text, text, yaml: text });
+      const [settings, tag] = [settingsOf(shapes[at]!, choose), setting("kind", `k${at}`)];
+      const others = fields.flat().filter(({ name }) => !(name in branches[at]!));
+      const unread = others.slice(0, choose([0, 1])).map(({ name }) => setting(name, "x"));
+      const states = [formats[first]!([...settings, ...unread]), formats[second]!([tag])];
+      const { value, warnings } = await load(unionOf(branches) as StandardSchema, ...states);
+      assert.deepEqual(value, nest([...settings, tag], "value"));
+      assert.equal(warnings.length, unread.length, warnings.join("\n"));
+    });
+    await fc.assert(property, { numRuns: 60 });
+  });
+}
+
+test("an integer of any size keeps its digits, and a number that prints as one stays a number", async () => {
+  const property = fc.asyncProperty(fc.double({ min: -1e20, max: 1e20, noNaN: true }), async (double) => {
+    // These digits are the shortest that identify the double, and usually not its exact value.
+    const text = String(Math.trunc(double) + 2 ** 57);
+    const object = `{"x": ${text}}`;
+    for (const state of [
+      keys({ "a/x": text }),
+      keys({ a: object }),
+      document(`{"a": ${object}}`),
+      document(`a: ${object}`),
+    ]) {
+      for (const [x, expected] of [
+        [z.coerce.bigint(), BigInt(text)],
+        [z.number(), Number(text)],
+      ] as const) {
+        assert.deepEqual((await load(z.object({ a: z.object({ x }) }), state)).value, { a: { x: expected } });
+      }
+    }
+  });
+  await fc.assert(property, { numRuns: 20 });
+});
+
+test("a secret is masked in every container that the schema puts it into", async () => {
+  class Database {
+    constructor(fields: object) {
+      Object.assign(this, fields);
+    }
+  }
+  const containers: ((db: { password: string }) => unknown)[] = [
+    (db) => new Database(db),
+    (db) => new Database({ options: [db] }),
+    (db) => new Map(Object.entries(db)),
+    (db) => new Set([db.password]),
+    (db) => new URL(`postgres://app:${encodeURIComponent(db.password)}@db/orders`),
+  ];
+  const input = z.object({ db: z.object({ password: z.string() }) });
+  const placements = [(db: unknown) => db, (db: unknown) => ({ db }), (db: unknown) => ({ moved: [db] })];
+  for (const contain of containers) {
+    for (const place of placements) {
+      const variables = { X_DB__PASSWORD: "hunter2" };
+      const schema = input.transform(({ db }) => place(contain(db)));
+      const sources = [envSource({ prefix: "X_", variables })];
+      await using config = await loadConfig({ schema, sources, secrets: ["db.password"] });
+      const shown: unknown[] = [config.toJSON()];
+      config.on("change", (_next, _previous, change) => shown.push(change));
+      variables.X_DB__PASSWORD = `hunter3\n${"x".repeat(200)}`;
+      await config.reload();
+      assert.equal(shown.length, 2);
+      assert.doesNotMatch(inspect([shown, config], { depth: 9 }), /hunter/, `${place}: ${contain}`);
+    }
+  }
+});
+
+test("a secret with a misspelled name is masked, although the schema passes it on", async () => {
+  for (const name of ["X_DB_PASSWORD", "X_DB__PASWORD"]) {
+    await using config = await loadConfig({
+      schema: type({ "db?": { "password?": "string" } }),
+      sources: [envSource({ prefix: "X_", variables: { [name]: "hunter2" } })],
+      secrets: ["db.password"],
+      logger: silent,
+    });
+    assert.match(JSON.stringify(config), /\*\*\*/);
+    assert.doesNotMatch(JSON.stringify(config), /hunter2/);
+  }
+});
 
 test("a setting gets the first reading that its schema accepts", async () => {
   const split = z.preprocess((text) => (text as string).split(";"), z.array(z.string()));
@@ -152,6 +245,39 @@ test("a setting gets the first reading that its schema accepts", async () => {
   }
 });
 
+test("zod's constructors reveal the same types in both majors", async () => {
+  const Level = { Low: 1, High: 2 } as const;
+  for (const zod of [z, z3 as unknown as typeof z]) {
+    const number = zod.number().catch(-7);
+    const tree: z.ZodType = zod.lazy(() => zod.object({ a: number, below: tree.optional() }));
+    const octal = (x: unknown) => (typeof x === "string" ? Number.parseInt(x, 8) : x);
+    for (const [schema, texts, expected] of [
+      [number.nullable().optional().default(3), { x: "1.0" }, 1],
+      [number.nullable(), { x: "null" }, null],
+      [number.brand("id"), { x: "1.0" }, 1],
+      [number.transform((x) => x + 1).pipe(zod.number()), { x: "1.0" }, 2],
+      [zod.literal(1).catch(-7 as 1), { x: "1.0" }, 1],
+      [zod.enum(["1", "2"]).catch("2"), { x: "1" }, "1"],
+      [zod.nativeEnum(Level).catch(Level.High), { x: "1.0" }, Level.Low],
+      [zod.tuple([zod.coerce.boolean()]).rest(number), { x: "off,1.0" }, [false, 1]],
+      [zod.record(zod.string(), number), { "x/a": "1.0" }, { a: 1 }],
+      [zod.object({}).catchall(number), { "x/a": "1.0" }, { a: 1 }],
+      [zod.object({}).passthrough(), { "x/a": "1" }, { a: 1 }],
+      [zod.object({ a: number }).and(zod.object({ b: number })), { "x/a": "1.0", "x/b": "2.0" }, { a: 1, b: 2 }],
+      [
+        zod.discriminatedUnion("a", [zod.object({ a: zod.literal(1), b: number })]),
+        { x: "a: 1\nb: 2.0" },
+        { a: 1, b: 2 },
+      ],
+      [tree, { "x/a": "1.0", "x/below/a": "2.0" }, { a: 1, below: { a: 2 } }],
+      [zod.preprocess(octal, number), { x: "0644" }, 0o644],
+      [zod.preprocess((x) => (x as string).trim(), zod.coerce.number()), { x: " 1.0" }, 1],
+    ] as const) {
+      assert.deepEqual(await load(zod.object({ x: schema }), keys(texts)), { value: { x: expected }, warnings: [] });
+    }
+  }
+});
+
 test("text that spells no value of the type is rejected", async () => {
   for (const [schema, texts] of [
     [z.object({ x: z.number() }), ["", "12abc", "0x1F", "1,5", "1e999", "1e-999", "+9007199254740993", '"1"']],
@@ -168,6 +294,17 @@ test("text that spells no value of the type is rejected", async () => {
 test("another reading does not make an invalid document pass", async () => {
   for (const word of ["null", "~", "false"]) {
     await assert.rejects(load(z.object({ x: z.array(z.string()) }), document(`x: ${word}`)), /^ConfigError: x/, word);
+  }
+  for (const word of ["null", "Null", "~", ""]) {
+    const schema = z.object({ a: z.object({ x: z.string().optional() }) });
+    for (const state of [document(`a:\n  x: ${word}`), keys({ a: `x: ${word}\n` })]) {
+      await assert.rejects(load(schema, state), /^ConfigError: a\.x/, word);
+    }
+  }
+  for (const name of ["__proto__", "constructor", "prototype"]) {
+    for (const state of [document(`a: { ${name}: 1 }`), keys({ a: `{"${name}": 1}` })]) {
+      await assert.rejects(load(z.unknown(), state), /reserved property name/, name);
+    }
   }
   const tls = z.object({ tls: z.boolean(), key: z.string().nullable() });
   for (const path of [[], ["tls"], ["key"]]) {
@@ -255,7 +392,11 @@ test("a variable takes its name from the schema or else from another source, and
   const both = z.object({ baseURL: z.string(), baseUrl: z.string() }).partial();
   await assert.rejects(load(both, env({ SHOP_BASE_URL: "a" })), /SHOP_BASE_URL.*baseURL and baseUrl/);
   const twice = env({ SHOP_BASE_URL: "a", SHOP_BASEURL: "b" });
-  await assert.rejects(load(both.omit({ baseUrl: true }), twice), /baseURL: conflicts/);
+  await assert.rejects(load(both.omit({ baseUrl: true }), twice), /baseURL: SHOP_BASE_URL conflicts with SHOP_BASEURL/);
+  for (const name of ["HOST_NAME", "hostName"]) {
+    const outcome = await load(z.object({ [name]: z.string() }), env({ HOSTNAME: "pod", HOST_NAME: "a" }, ""));
+    assert.deepEqual(outcome.value, { [name]: "a" });
+  }
   const mixed = { AcmeCorp: 1, baseURL: 2, maxIdle: 3, My_Name: 4 };
   assert.deepEqual((await load(record, env(toVariables(mixed, "SHOP_")))).value, mixed);
 });

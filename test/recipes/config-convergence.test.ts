@@ -2,7 +2,9 @@
 // fails and changes its argument. Once the sources are quiet, the instance must have the model's state or report why not.
 import assert from "node:assert/strict";
 import { AsyncLocalStorage } from "node:async_hooks";
-import { test } from "node:test";
+import fs from "node:fs/promises";
+import { syncBuiltinESMExports } from "node:module";
+import { mock, test } from "node:test";
 import { isDeepStrictEqual } from "node:util";
 import { z } from "zod";
 import {
@@ -20,7 +22,7 @@ import { type SimulatedClient, simulate } from "../support/simulation.ts";
 import { sleep, waitFor } from "../support/wait.ts";
 import { silent, startWith } from "./releases-support.ts";
 
-const seedCount = Number(process.env["QUORATE_CONFIG_SEEDS"] ?? 15);
+const seedCount = Number(process.env["QUORATE_CONFIG_SEEDS"] ?? 20);
 
 /** All instances are deeply equal, like those of the classes that keep a secret out of logs. */
 class Sealed {
@@ -47,10 +49,40 @@ const valuesOf = (settings: Config<Settings>["current"]): Values => ({ ...settin
 const layouts = ["one prefix", "two prefixes", "a document", "releases", "overridden keys"] as const;
 const request = new AsyncLocalStorage<boolean>();
 
+/** A simulation cannot wait for a disk, so this keeps the files of `replaceFile` in memory. */
+function useMemoryFiles(): Disposable {
+  const files = new Map<string, string>();
+  const done = async (): Promise<void> => {};
+  const missing = Object.assign(new Error("no such file"), { code: "ENOENT" });
+  const mocks = Object.entries({
+    mkdir: done,
+    open: async (path: string) => ({
+      writeFile: async (text: string) => files.set(path, text),
+      sync: done,
+      close: done,
+    }),
+    rename: async (from: string, to: string) => files.set(to, files.get(from)!),
+    readFile: async (path: string) => files.get(path) ?? Promise.reject(missing),
+  }).map(([name, implementation]) => mock.method(fs, name as "open", implementation as never));
+  syncBuiltinESMExports();
+  return {
+    [Symbol.dispose]() {
+      for (const method of mocks) method.mock.restore();
+      syncBuiltinESMExports();
+    },
+  };
+}
+
+interface Setup {
+  readonly layout: (typeof layouts)[number];
+  readonly lastGood: string | undefined;
+}
+
 class History {
   readonly faults = new Set<string>();
   readonly #random: Random;
-  readonly #layout: (typeof layouts)[number];
+  readonly #layout: Setup["layout"];
+  readonly #lastGood: string | undefined;
   readonly #writer: Client;
   readonly #app: SimulatedClient;
   readonly #variables = { X_HOST: "0", Y_PASSWORD: "0" };
@@ -64,9 +96,10 @@ class History {
   #calls: Values[] = [];
   readonly #reloads: Promise<void>[] = [];
 
-  constructor(random: Random, layout: (typeof layouts)[number], writer: Client, app: SimulatedClient) {
+  constructor(random: Random, { layout, lastGood }: Setup, writer: Client, app: SimulatedClient) {
     this.#random = random;
     this.#layout = layout;
+    this.#lastGood = lastGood;
     this.#writer = writer;
     this.#app = app;
   }
@@ -75,14 +108,17 @@ class History {
     // If this key is applied without the source that overrides it, `left` and `right` differ.
     await this.#writer.kv.put("below/left", "1000");
     if (this.#layout === "overridden keys") await this.#write({ left: 0 });
+    // These keys are never deleted. A new instance would take a source without keys from `lastGood`.
+    if (this.#lastGood !== undefined) await this.#write({ left: 0, right: 0 });
     await this.#start();
     for (let round = 0; round < 6; round++) {
       this.#behavior = { delayMs: this.#pick([0, 0, 900]), fails: this.#pick([false, false, true]) };
       const steps = this.#pick([1, 3, 12]);
       for (let step = 0; step < steps; step++) await this.#step();
-      await this.#settle();
+      if (this.#pick([true, true, false])) await this.#settle();
       if (this.#pick([false, true])) await this.#restart();
     }
+    await this.#settle();
     await this.#config.close();
   }
 
@@ -113,7 +149,8 @@ class History {
     }[this.#layout];
     const sources = [...["X_", "Y_"].map((prefix) => envSource({ prefix, variables: this.#variables })), ...live];
     this.#accepted = undefined;
-    this.#config = await loadConfig({ schema, sources, logger: silent, apply: (next) => this.#apply(next) });
+    const options = { schema, sources, lastGood: this.#lastGood, logger: silent };
+    this.#config = await loadConfig({ ...options, apply: (next) => this.#apply(next) });
     const slice = this.#config.select(({ sealed }) => sealed);
     this.#sealedSeen = slice.current.open();
     slice.on("change", (next) => {
@@ -198,15 +235,27 @@ class History {
     this.#check(config.state === "live" && config.rejection === undefined, "the instance did not recover");
   }
 
-  /** Repairs the sources first, because a new instance cannot start with invalid ones. */
   async #restart(): Promise<void> {
-    this.#reload(0, 0);
-    for (const [name, value] of Object.entries(this.#stored)) if (value < 0) await this.#write({ [name]: 1 });
     await this.#config.close();
+    const previous = { ...this.#accepted, host: 0, password: 0 };
+    // A new instance needs valid variables and a working `apply`. Without `lastGood`, it also needs valid keys.
+    Object.assign(this.#variables, { X_HOST: "0", Y_PASSWORD: "0" });
+    this.#behavior = { delayMs: 0, fails: false };
+    const invalid = Object.entries(this.#stored).filter(([, value]) => value < 0);
+    const staysInvalid = invalid.length > 0 && this.#lastGood !== undefined;
+    if (!staysInvalid) for (const [name] of invalid) await this.#write({ [name]: 1 });
     const isOffline = this.#pick([false, true]);
+    this.#app.proxy.heal();
+    await this.#app.client.kv.get("any");
     if (isOffline) this.#app.proxy.refuse();
     await this.#start();
+    const { fallback, rejection } = this.#config;
+    if (fallback?.kind === "lastGood") {
+      this.#check(isDeepStrictEqual(this.#accepted, previous), "lastGood is not what apply last accepted");
+    }
+    if (!isOffline && staysInvalid) return this.#check(rejection !== undefined, "a new instance hid invalid keys");
     if (!isOffline) return this.#check(isDeepStrictEqual(this.#accepted, this.#expected), "a new instance differs");
+    this.#check(fallback?.kind === (this.#lastGood ? "lastGood" : "incomplete"), "an offline start has no fallback");
     this.#reload(1, 1);
     await Promise.all(this.#reloads);
     this.#check(this.#config.current.host === 1, "a reload during an outage was ignored");
@@ -216,8 +265,11 @@ class History {
 
 for (let seed = 0; seed < seedCount; seed++) {
   const layout = layouts[seed % layouts.length]!;
-  simulate(`an instance converges on ${layout} (seed ${seed})`, async ({ connect, start }) => {
-    const history = new History(createRandom(seed), layout, await connect(), await start());
+  const lastGood = seed % 2 === 0 ? undefined : "last-good.json";
+  const title = `an instance converges on ${layout}${lastGood ? ", with lastGood" : ""} (seed ${seed})`;
+  simulate(title, async ({ connect, start }) => {
+    using _files = useMemoryFiles();
+    const history = new History(createRandom(seed), { layout, lastGood }, await connect(), await start());
     await history.run();
     assert.equal([...history.faults].join("; "), "");
   });
@@ -253,6 +305,48 @@ for (const prefixes of [["p/"], ["p/", "q/"]]) {
       assert.deepEqual([config.current.a, config.current.b], isAtOnce ? [1, 1] : [0, 0]);
     });
   }
+}
+
+for (const isOffline of [false, true]) {
+  const restart = isOffline ? "an offline restart" : "a restart";
+  for (const keys of [{ "db/a": "1" }, { db: '{"a":1,"b":1}' }, { db: "a: 1" }, { "db/a": "1", "db/b": "1" }]) {
+    simulate(`${restart} treats the deletion of ${JSON.stringify(keys)} as a running instance does`, async (sim) => {
+      using _files = useMemoryFiles();
+      const [writer, { client, proxy }] = [await sim.connect(), await sim.start()];
+      for (const [key, value] of Object.entries(keys)) await writer.kv.put(`p/${key}`, value);
+      const options = { schema: z.object({ db: z.object({ a: number }).optional() }), logger: silent };
+      await using running = await loadConfig({ ...options, sources: [clusterSource(writer, { prefix: "p/" })] });
+      const load = () => loadConfig({ ...options, sources: [clusterSource(client, { prefix: "p/" })], lastGood: "f" });
+      await (await load()).close();
+      await writer.kv.delete({ prefix: "p/" });
+      if (isOffline) proxy.refuse();
+      await using restarted = await load();
+      proxy.heal();
+      await waitFor("the deletion is applied", () =>
+        [running, restarted].every((one) => one.revision === writer.revision),
+      );
+      assert.deepEqual(restarted.current, running.current);
+    });
+  }
+}
+
+for (const part of ["the schema", "apply"]) {
+  simulate(`a start waits for the cluster if ${part} rejects lastGood`, async ({ connect, start }) => {
+    using _files = useMemoryFiles();
+    const [writer, { client, proxy }] = [await connect(), await start()];
+    const options = { schema, sources: [clusterSource(client, { prefix: "p/" })], lastGood: "f", logger: silent };
+    await (await loadConfig(options)).close();
+    await writer.kv.put("p/a", "2");
+    proxy.refuse();
+    const stricter =
+      part === "apply"
+        ? { apply: ({ a }: { a: number }) => assert.equal(a, 2) }
+        : { schema: schema.refine(({ a }) => a === 2) };
+    const loading = loadConfig({ ...options, ...stricter });
+    await Promise.all([loading, sleep(8000).then(() => proxy.heal())]);
+    await using config = await loading;
+    assert.deepEqual([config.current.a, config.state], [2, "live"]);
+  });
 }
 
 simulate("a failing apply is reported once, is never stale, and is not retried after close", async ({ connect }) => {

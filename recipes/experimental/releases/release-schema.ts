@@ -2,7 +2,7 @@
 import type { Schema } from "@cfworker/json-schema";
 import type { StandardSchema } from "../../../sdk/index.ts";
 import { type ConfigTree, findPaths, isTree, mergeTrees, type Path } from "../../config/config-tree.ts";
-import { isZodPreprocessor, jsonSchemaOf } from "../../config/json-schema.ts";
+import { jsonSchemaOf } from "../../config/json-schema.ts";
 
 const exported = new WeakMap<StandardSchema, object>();
 
@@ -32,6 +32,7 @@ interface ZodInternals {
   readonly _zod?: {
     readonly def?: {
       readonly type?: string;
+      readonly in?: ZodInternals;
       readonly check?: string;
       readonly checks?: readonly ZodInternals[];
       readonly pattern?: RegExp;
@@ -51,7 +52,7 @@ function loosenZodExport({ zodSchema, jsonSchema }: { readonly zodSchema: unknow
     for (const keyword of keywords) delete jsonSchema[keyword];
   };
   // The rules of `preprocess`, `trim` and `toLowerCase` apply to the converted value.
-  if (isZodPreprocessor(zodSchema)) drop(...Object.keys(jsonSchema));
+  if (def.in?._zod?.def?.type === "transform") drop(...Object.keys(jsonSchema));
   if (parts.some((part) => part?.check === "overwrite")) drop("pattern", "allOf", "format", "minLength", "maxLength");
   // A pattern loses its flags, so `/^eu-/i` would reject "EU-west".
   if (parts.some((part) => /[ims]/.test(part?.pattern?.flags ?? ""))) drop("pattern", "allOf");

@@ -113,7 +113,23 @@ export const recipeMutants: readonly RecipeMutant[] = [
     file: "recipes/config/config-validator.ts",
     line: "this.#trees.get(state) ?? state.tree",
     broken: "state.tree",
-    killedBy: ["config-binding", "a secret is masked under every name and reading"],
+    killedBy: ["config-binding", "zod: a secret is masked under every name and reading"],
+  },
+  {
+    name: "recipes/secret-in-class-instance",
+    description: "A secret is not masked if the schema moves it into a URL or a Map.",
+    file: "recipes/config/config-tree.ts",
+    line: "inspect(value, inFull)",
+    broken: '""',
+    killedBy: ["config-binding", "a secret is masked in every container"],
+  },
+  {
+    name: "recipes/reading-of-other-branch",
+    description: "A text gets the type that another branch of a tagged union declares.",
+    file: "recipes/config/config-binder.ts",
+    line: "this.#unions.add(node)",
+    broken: "this.#unions.delete(node)",
+    killedBy: ["config-binding", "zod that accepts anything: only the branch that the tag selects"],
   },
   {
     name: "recipes/reading-ignores-type",
@@ -121,7 +137,7 @@ export const recipeMutants: readonly RecipeMutant[] = [
     file: "recipes/config/schema-node.ts",
     line: "return fitting;",
     broken: "return readings;",
-    killedBy: ["config-binding", "layers of text load as the values that they spell"],
+    killedBy: ["config-binding", "zod that accepts anything: layers of text load"],
   },
   {
     name: "recipes/watch-never-yields",
