@@ -3,7 +3,7 @@ import type { Clock } from "../../sdk/internal/clock.ts";
 import { yieldIfBusy } from "../../sdk/internal/time-slice.ts";
 import { type ConfigSourceState, type SourceProblem, treeOf } from "./config-sources.ts";
 import { type ConfigTree, isReserved, isTree, mergeTrees, type Path, pathId, valueAt } from "./config-tree.ts";
-import { isUnsafeInteger, parseDocument, readingsOf, type SourceTexts, yamlMapping } from "./config-value.ts";
+import { isInexactInteger, parseDocument, readingsOf, type SourceTexts, yamlMapping } from "./config-value.ts";
 import { type Variable, variableName } from "./config-variables.ts";
 import type { SchemaNode } from "./schema-node.ts";
 
@@ -63,7 +63,7 @@ export class ConfigBinder {
     for (let attempt = 1; attempt <= maxAttempts; attempt++) {
       const bound = await this.#bindStates();
       const input = mergeTrees(bound.map(({ tree }) => tree));
-      // The other branches of a tagged union may have suggested the wrong names and readings.
+      // The other branches of a tagged union may have suggested the wrong readings.
       if ([...this.#unions].filter((node) => node.narrow(valueAt(input, node.path))).length > 0) {
         this.#choices.clear();
         this.#searches.clear();
@@ -163,7 +163,7 @@ export class ConfigBinder {
   }
 
   async #read(parsed: unknown, text: string | undefined, node: SchemaNode, layer: number): Promise<unknown> {
-    if (text === undefined && typeof parsed !== "string" && !isUnsafeInteger(parsed)) return parsed;
+    if (text === undefined && typeof parsed !== "string" && !isInexactInteger(parsed)) return parsed;
     const id = JSON.stringify([layer, node.path, parsed]);
     if (!this.#choices.has(id)) {
       const readings = await node.select(readingsOf(parsed, text, this.#states[layer]!.isDocument));
@@ -176,11 +176,13 @@ export class ConfigBinder {
 
   /**
    * For each issue, selects the next combination of the readings at or below its path. Once those are exhausted, the
-   * search moves to an enclosing union, which may blame the wrong value. Returns `false` if nothing is left to try.
+   * search moves to an enclosing union or preprocessor, which may blame the wrong value. Returns `false` if nothing is left to try.
    */
   #advance(issues: readonly SourceProblem[]): boolean {
     const blamed = new Set(issues.map(({ path }) => path.reduce((node, name) => node.child(name), this.#root)));
-    const nodes = [...blamed].flatMap(({ lineage }) => lineage.filter((node) => blamed.has(node) || node.isUnion));
+    const nodes = [...blamed].flatMap(({ lineage }) =>
+      lineage.filter((node) => blamed.has(node) || node.isUnion || node.preprocessor),
+    );
     nodes.sort((a, b) => b.path.length - a.path.length);
     const groups = new Map(nodes.map((node) => [node, [] as Choice[]]));
     for (const [{ lineage }, layer, choice] of this.#ambiguous) {

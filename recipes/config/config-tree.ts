@@ -1,4 +1,5 @@
 // Merging, comparing and masking of unvalidated configuration trees.
+import { unescape as percentDecode } from "node:querystring";
 import { inspect, isDeepStrictEqual } from "node:util";
 import { anyName, type Path, type Pattern, parseStoredPattern, pathText } from "./config-path.ts";
 
@@ -202,8 +203,12 @@ export const secretTextsOf = (value: unknown, secrets: PathPatterns): string[] =
 /** Returns whether `value` is one of the secret `texts`, or contains one, as a connection string does. */
 export function quotesAny(value: unknown, texts: readonly string[]): boolean {
   if (!isText(value) && !isInstance(value)) return false;
-  const shown = isText(value) ? String(value) : inspect(value, inFull);
-  return texts.some((text) => (text.length < minEmbeddedLength ? shown === text : shown.includes(text)));
+  const content = value instanceof Uint8Array ? Buffer.from(value).toString() : value;
+  const shown = isText(content) ? String(content) : inspect(content, inFull);
+  // The setters of a URL escape other characters than `encodeURIComponent` does.
+  return [shown, percentDecode(shown)].some((form) =>
+    texts.some((text) => (text.length < minEmbeddedLength ? form === text : form.includes(text))),
+  );
 }
 
 /** Neither truncates nor wraps a string. The depth is limited because an instance may refer to the whole application. */

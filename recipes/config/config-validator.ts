@@ -72,8 +72,13 @@ export class ConfigValidator<T> {
     const outcome = await new ConfigBinder(new SchemaNode(this.#hints), all, clock).bind((input) => this.#check(input));
     const { bound } = outcome;
     for (const [index, state] of all.entries()) this.#trees.set(state, bound[index]!.tree);
+    // Some schemas pass on a secret whose name is misspelled.
+    for (const [node, name] of bound.flatMap(({ undeclared }) => undeclared)) {
+      const nearest = this.#secrets.touches(node.path) && node.nearest(name);
+      if (nearest && this.#secrets.touches(nearest)) this.#secrets.add([...node.path, name]);
+    }
     const output = "value" in outcome ? outcome.value : undefined;
-    const unread = bound.flatMap((state, index) => unreadNames(sources[index]!, state, output, this.#secrets));
+    const unread = bound.flatMap((state, index) => unreadNames(sources[index]!, state, output));
     if ("value" in outcome)
       return { value: outcome.value, warnings: unread.map((one) => ConfigError.of([one]).message) };
     const secrets = [...all, ...bound].flatMap(({ tree }) => secretTextsOf(tree, this.#secrets));
@@ -136,13 +141,7 @@ function originOf({ name }: SourceImplementation, { variables }: BoundState, pat
   return `${name} variable ${variable.name}${remedy}`;
 }
 
-/** Also adds the names that are misspelled secrets to `secrets`, because some schemas pass unread settings on. */
-function unreadNames(
-  source: SourceImplementation,
-  state: BoundState,
-  output: unknown,
-  secrets: PathPatterns,
-): ConfigIssue[] {
+function unreadNames(source: SourceImplementation, state: BoundState, output: unknown): ConfigIssue[] {
   const prefix = state.variables.get(pathId([]))?.prefix;
   // Without a prefix, most variables belong to other programs.
   const unread = state.undeclared.filter(
@@ -150,7 +149,6 @@ function unreadNames(
   );
   return unread.slice(0, maxUnreadNames).map(([node, name]) => {
     const [path, nearest] = [[...node.path, name], node.nearest(name)];
-    if (nearest && secrets.touches(nearest)) secrets.add(path);
     let meant = nearest && pathText(nearest);
     if (source.kind === "live" && typeof source.location?.range === "object") meant = nearest?.join("/");
     if (nearest && state.variables.has(pathId(path))) meant = variableName(prefix!, nearest);

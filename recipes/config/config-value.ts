@@ -72,15 +72,16 @@ export function parseValue(text: string): unknown {
 /** Stands for the YAML mapping in a text, which is only parsed if that reading is chosen. */
 export const yamlMapping: ConfigTree = Object.freeze({});
 
-/** Such a number may differ from the digits that it prints, so `BigInt` needs the text. */
-export const isUnsafeInteger = (value: unknown): boolean => Number.isInteger(value) && !Number.isSafeInteger(value);
+/** Whether a number differs from the digits that it prints, so that `BigInt` needs the text. */
+export const isInexactInteger = (value: unknown): boolean =>
+  typeof value === "number" && /^-?\d{16,}$/.test(String(value)) && String(BigInt(value)) !== String(value);
 
 /** Returns what a parsed value may mean, in order of preference. `entry` is its entry in {@link SourceTexts}. */
 export function readingsOf(parsed: unknown, entry: string | undefined, isDocument = false): readonly unknown[] {
   const isSpelledNumber = typeof parsed === "string" && entry !== undefined && !entry.includes('"');
   const text = isSpelledNumber ? parsed : (entry ?? String(parsed));
   const word = text.trim();
-  const readings = new Set(isUnsafeInteger(parsed) ? [text, parsed] : [parsed, text]);
+  const readings = new Set(isInexactInteger(parsed) ? [text, parsed] : [parsed, text]);
   if (/^["[{]/.test(word)) return [...readings];
   const isDecimal = /^[+-]?(\d+(\.\d*)?|\.\d+)(e[+-]?\d+)?$/i.test(word) && !isOutOfRange(word.replace(/^\+/, ""));
   if (isDecimal || isSpelledNumber) readings.add(Number(entry ?? word));

@@ -10,28 +10,38 @@ type Describe = (part?: object) => Schema;
 
 /** Returns what the schema's library reveals. The result may have cycles, and the keyword `preprocess` holds a function. */
 export function hintsOf(schema: StandardSchema): Schema {
-  try {
-    // Zod 3 and zod/mini have no export, and that of zod 4 omits preprocessors.
-    if (zodDefinitionOf(schema) !== undefined) return describeAll(schema, describeZod);
-    const exported = jsonSchemaOf(schema);
-    return exported ?? (schema["~standard"].vendor === "valibot" ? describeAll(schema, describeValibot) : {});
-  } catch {
-    // The library cannot export this schema. Its reads and issues still guide the binding.
-    return {};
-  }
+  // Zod 3 and zod/mini have no export, and that of zod 4 omits preprocessors.
+  if (zodDefinitionOf(schema) !== undefined) return describeLazily(schema, describeZod);
+  const isValibot = schema["~standard"].vendor === "valibot";
+  return orAnything(() => jsonSchemaOf(schema) ?? (isValibot ? describeLazily(schema, describeValibot) : {}));
 }
 
-function describeAll(root: object, describeOne: (part: object, describe: Describe) => Schema): Schema {
-  const described = new Map<object, Schema>();
-  const describe: Describe = (part) => {
-    if (part === undefined) return {};
-    if (described.has(part)) return described.get(part)!;
-    // A recursive schema refers to its description before that is complete.
-    const schema = {};
-    described.set(part, schema);
-    return Object.assign(schema, describeOne(part, describe));
+/** Describes each part at its first use, because a recursive schema may have infinitely many. */
+function describeLazily(root: object, describeOne: (part: object, describe: Describe) => Schema): Schema {
+  const described = new WeakMap<object, Schema>();
+  const resolve = (part: object): Schema => {
+    if (!described.has(part))
+      described.set(
+        part,
+        orAnything(() => describeOne(part, describe)),
+      );
+    return described.get(part)!;
   };
+  const describe: Describe = (part) => ({
+    get allOf() {
+      return [part === undefined ? {} : resolve(part)];
+    },
+  });
   return describe(root);
+}
+
+function orAnything(describe: () => Schema): Schema {
+  try {
+    return describe();
+  } catch {
+    // The schema cannot be described. Its reads and issues still guide the binding.
+    return {};
+  }
 }
 
 const describeProperties = (parts: object, describe: Describe): Record<string, Schema> =>

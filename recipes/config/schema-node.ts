@@ -49,11 +49,13 @@ export class SchemaNode {
   /** The nodes from the root to this one. */
   readonly lineage: readonly SchemaNode[];
   /** The properties in the JSON Schema, and the names that the validator has read. */
-  declared = new Names();
+  readonly declared = new Names();
   /** The names that the sources have, apart from variables. */
   readonly supplied = new Names();
   readonly #root: Schema;
-  #branches: readonly Schema[] = [];
+  readonly #branches: readonly Schema[];
+  /** The branches that give the types of the children. */
+  #selected: readonly Schema[];
   readonly #children = new Map<string, SchemaNode>();
   #isRead = false;
   #isListed = false;
@@ -62,42 +64,40 @@ export class SchemaNode {
     this.path = path;
     this.lineage = [...above, this];
     this.#root = root;
-    this.#useBranches(branchesOf(schemas, root));
-  }
-
-  #useBranches(branches: readonly Schema[]): void {
-    this.#branches = branches;
-    this.#children.clear();
-    this.declared = new Names();
-    for (const { properties = {}, propertyNames } of branches) {
-      for (const name of [...Object.keys(properties), ...(propertyNames?.enum ?? [])]) this.declared.add(String(name));
+    this.#branches = branchesOf(schemas, root);
+    this.#selected = this.#branches;
+    for (const { properties = {}, propertyNames } of this.#branches) {
+      const listed = branchesOf([propertyNames], root).flatMap((schema) => constantsOf(schema) ?? []);
+      for (const name of [...Object.keys(properties), ...listed]) this.declared.add(String(name));
     }
   }
 
-  /** Drops the branches of a union that a tag in `value` rules out, and returns whether there were any. */
+  /** Deselects the branches of a union that the tags in `value` rule out, and returns whether there were any. */
   narrow(value: unknown): boolean {
-    for (const [name, tag] of isTree(value) ? Object.entries(value) : []) {
-      if (typeof tag === "object") continue;
-      const accepts = this.#branches.map(({ properties }) => this.#acceptsTag(valueAt(properties, [name]), tag));
-      // If no branch has the tag, the schema may convert it.
-      if (!accepts.includes(true) || !accepts.includes(false)) continue;
-      this.#useBranches(this.#branches.filter((_, at) => accepts[at] !== false));
-      return true;
-    }
-    return false;
+    const tags = Object.entries(isTree(value) ? value : {}).filter(([, tag]) => typeof tag !== "object");
+    const selected = this.#selected.filter(({ properties }) =>
+      tags.every(([name, tag]) => !this.#isOtherConstant(valueAt(properties, [name]), tag)),
+    );
+    // If no branch is left, the schema may convert the tag.
+    if (selected.length === this.#selected.length || !selected.some(({ properties }) => properties)) return false;
+    this.#selected = selected;
+    this.#children.clear();
+    return true;
   }
 
-  /** Returns `undefined` unless `schema` accepts only constants. */
-  #acceptsTag(schema: unknown, tag: unknown): boolean | undefined {
+  #isOtherConstant(schema: unknown, tag: unknown): boolean {
     const leaves = branchesOf([schema], this.#root).filter((part) => !referenceKeywords.some((word) => word in part));
-    if (leaves.length === 0 || !leaves.every(constantsOf)) return undefined;
+    const constants = leaves.length === 1 ? constantsOf(leaves[0]!) : undefined;
     // The tag may not have its final reading yet.
-    return leaves.flatMap(constantsOf).some((constant) => String(constant) === String(tag));
+    return constants?.length === 1 && String(constants[0]) !== String(tag);
   }
 
   child(name: string): SchemaNode {
     if (!this.#children.has(name)) {
-      const schemas = this.#branches.flatMap((schema) => childrenOf(schema, name, fits([], schema)));
+      // A setting of another branch keeps its names, which `secrets` may list.
+      const isSelected = this.#selected.some(({ properties }) => valueAt(properties, [name]) !== undefined);
+      const branches = isSelected ? this.#selected : this.#branches;
+      const schemas = branches.flatMap((schema) => childrenOf(schema, name, fits([], schema)));
       this.#children.set(name, new SchemaNode(this.#root, schemas, [...this.path, name], this.lineage));
     }
     return this.#children.get(name)!;

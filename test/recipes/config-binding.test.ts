@@ -131,7 +131,7 @@ for (const [title, library] of Object.entries(libraries)) {
 }
 
 for (const [title, unionOf] of Object.entries(taggedUnions)) {
-  test(`${title}: only the branch that the tag selects gives names and types`, async () => {
+  test(`${title}: only the branch that the tag selects gives the types`, async () => {
     const format = fc.constantFrom(...Object.keys(formats));
     const shapes = fc.array(objectShape(1), { minLength: 2, maxLength: 3 });
     const property = fc.asyncProperty(shapes, format, format, fc.gen(), async (shapes, first, second, generate) => {
@@ -148,11 +148,34 @@ for (const [title, unionOf] of Object.entries(taggedUnions)) {
       const states = [formats[first]!([...settings, ...unread]), formats[second]!([tag])];
       const { value, warnings } = await load(unionOf(branches) as StandardSchema, ...states);
       assert.deepEqual(value, nest([...settings, tag], "value"));
-      assert.equal(warnings.length, unread.length, warnings.join("\n"));
+      // Another environment may select the branch that reads them.
+      assert.deepEqual(warnings, []);
     });
     await fc.assert(property, { numRuns: 60 });
   });
 }
+
+test("a setting with several choices is not taken for the tag of a union", async () => {
+  const other = z.object({ type: z.literal("mysql"), ssl: z.enum(["off", "preferred"]), verify: z.string() });
+  for (const ssl of [
+    z.literal(false),
+    z.union([z.literal(false), z.literal("require")]),
+    z.preprocess((text) => (text === "off" ? false : text), z.literal([false, "require"])),
+  ]) {
+    const schema = z.discriminatedUnion("type", [other, z.object({ type: z.literal("pg"), ssl, verify: z.boolean() })]);
+    const { value } = await load(schema, env({ SHOP_SSL: "off", SHOP_TYPE: "pg", SHOP_VERIFY: "False" }));
+    assert.deepEqual(value, { type: "pg", ssl: false, verify: false });
+  }
+});
+
+test("a schema that a function builds recursively keeps its types", async () => {
+  const zodTree = (): z.ZodType => z.object({ a: z.number().catch(5), below: z.lazy(zodTree).optional() });
+  const valibotTree = (): v.GenericSchema =>
+    v.object({ a: v.fallback(v.number(), 5), below: v.optional(v.lazy(valibotTree)) });
+  for (const schema of [zodTree(), valibotTree()]) {
+    assert.deepEqual((await load(schema, keys({ a: "1.0", "below/a": "2.0" }))).value, { a: 1, below: { a: 2 } });
+  }
+});
 
 test("an integer of any size keeps its digits, and a number that prints as one stays a number", async () => {
   const property = fc.asyncProperty(fc.double({ min: -1e20, max: 1e20, noNaN: true }), async (double) => {
@@ -188,35 +211,44 @@ test("a secret is masked in every container that the schema puts it into", async
     (db) => new Map(Object.entries(db)),
     (db) => new Set([db.password]),
     (db) => new URL(`postgres://app:${encodeURIComponent(db.password)}@db/orders`),
+    (db) => Object.assign(new URL("postgres://app@db/orders"), db),
+    (db) => Buffer.from(db.password),
   ];
   const input = z.object({ db: z.object({ password: z.string() }) });
   const placements = [(db: unknown) => db, (db: unknown) => ({ db }), (db: unknown) => ({ moved: [db] })];
   for (const contain of containers) {
     for (const place of placements) {
-      const variables = { X_DB__PASSWORD: "hunter2" };
+      const variables = { X_DB__PASSWORD: "hunter2+/=" };
       const schema = input.transform(({ db }) => place(contain(db)));
       const sources = [envSource({ prefix: "X_", variables })];
       await using config = await loadConfig({ schema, sources, secrets: ["db.password"] });
       const shown: unknown[] = [config.toJSON()];
       config.on("change", (_next, _previous, change) => shown.push(change));
-      variables.X_DB__PASSWORD = `hunter3\n${"x".repeat(200)}`;
+      variables.X_DB__PASSWORD = `hunter3+\n${"x".repeat(200)}`;
       await config.reload();
       assert.equal(shown.length, 2);
-      assert.doesNotMatch(inspect([shown, config], { depth: 9 }), /hunter/, `${place}: ${contain}`);
+      assert.doesNotMatch(inspect([shown, config], { depth: 9 }), /hunter|68 75 6e/, `${place}: ${contain}`);
     }
   }
 });
 
-test("a secret with a misspelled name is masked, although the schema passes it on", async () => {
-  for (const name of ["X_DB_PASSWORD", "X_DB__PASWORD"]) {
-    await using config = await loadConfig({
-      schema: type({ "db?": { "password?": "string" } }),
-      sources: [envSource({ prefix: "X_", variables: { [name]: "hunter2" } })],
-      secrets: ["db.password"],
-      logger: silent,
-    });
-    assert.match(JSON.stringify(config), /\*\*\*/);
-    assert.doesNotMatch(JSON.stringify(config), /hunter2/);
+test("a secret that the schema passes on is masked, although it is misspelled or belongs to another branch", async () => {
+  const zodBranches = [
+    z.looseObject({ kind: z.literal("a") }),
+    z.object({ kind: z.literal("b"), db: z.object({ secret_key: z.string() }) }),
+  ];
+  for (const schema of [
+    type({ kind: "'a'", "db?": { "secret_key?": "string" } }),
+    type({ kind: "'a'" }).or({ kind: "'b'", db: { secret_key: "string" } }),
+    z.looseObject({ db: z.looseObject({ secret_key: z.string().optional() }).optional() }),
+    z.union(zodBranches),
+  ]) {
+    for (const name of ["X_DB__SECRET_KEY", "X_DB_SECRET_KEY", "X_DB__SECRT_KEY"]) {
+      const sources = [envSource({ prefix: "X_", variables: { X_KIND: "a", [name]: "hunter2" } })];
+      await using config = await loadConfig({ schema, sources, secrets: ["db.secret_key"], logger: silent });
+      assert.match(JSON.stringify(config), /\*\*\*/);
+      assert.doesNotMatch(JSON.stringify(config), /hunter2/);
+    }
   }
 });
 
@@ -270,6 +302,8 @@ test("zod's constructors reveal the same types in both majors", async () => {
         { a: 1, b: 2 },
       ],
       [tree, { "x/a": "1.0", "x/below/a": "2.0" }, { a: 1, below: { a: 2 } }],
+      [zod.preprocess((x) => [x].flat(), zod.array(zod.number())), { x: "80" }, [80]],
+      [zod.union([zod.number(), zod.string()]), { x: "10000000000000000" }, 1e16],
       [zod.preprocess(octal, number), { x: "0644" }, 0o644],
       [zod.preprocess((x) => (x as string).trim(), zod.coerce.number()), { x: " 1.0" }, 1],
     ] as const) {

@@ -307,7 +307,7 @@ async function runProgram(
       }
       // Remember the variables of the first run only. A later run is a restart, which `apply` itself verifies.
       first = supervisor.hasStarted ? undefined : variables;
-      await supervisor.apply(overrideVariables(inherited, variables));
+      await supervisor.apply(overrideVariables(inherited, variables, flags.string("env-prefix")));
     },
   }).catch(async (error: unknown) => {
     if (!signals.stop.aborted) throw error;

@@ -34,10 +34,12 @@ export function toVariables(values: ConfigTree, prefix: string): Record<string, 
 }
 
 /** Adds `variables` to `inherited`. `APP_baseURL` also replaces `APP_BASE_URL`, which names the same setting. */
-export function overrideVariables<T>(inherited: Record<string, T>, variables: Record<string, string>) {
+export function overrideVariables<T>(inherited: Record<string, T>, variables: Record<string, string>, prefix: string) {
   const settingOf = (name: string): string => name.split("__").map(fold).join("__");
-  const mixedCase = Object.keys(variables).filter((name) => name !== name.toUpperCase());
-  const replaced = new Set(mixedCase.map(settingOf));
-  const kept = Object.entries(inherited).filter(([name]) => !replaced.has(settingOf(name)));
+  // Without a prefix, the setting `Path` would remove PATH.
+  const replaced = new Set(prefix === "" ? [] : Object.keys(variables).map(settingOf));
+  const kept = Object.entries(inherited).filter(
+    ([name]) => !(name.startsWith(prefix) && replaced.has(settingOf(name))),
+  );
   return { ...Object.fromEntries(kept), ...variables };
 }

@@ -183,6 +183,11 @@ for (const target of targets()) {
         env: { ...env, APP_BASE_URL: "old", APP_OTHER: "kept" },
       });
       assert.equal(readFileSync(result, "utf8"), "APP_OTHER=kept\nAPP_baseURL=new\n", listed.stderr);
+      await publish(name, { Home: "setting" }, [], env);
+      await run("app", ["exec", name, "--env-prefix=", "--", "/bin/sh", "-c", `echo $HOME $Home >${result}`], {
+        env: { ...env, HOME: dir },
+      });
+      assert.equal(readFileSync(result, "utf8"), `${dir} setting\n`);
       const absent = await run("app", ["exec", name, "--", join(dir, "absent")], { env });
       assert.equal(absent.status, 1);
       assert.match(absent.stderr, /^Error: failed to run .*absent: .*ENOENT/);

@@ -119,7 +119,7 @@ export const recipeMutants: readonly RecipeMutant[] = [
     name: "recipes/secret-in-class-instance",
     description: "A secret is not masked if the schema moves it into a URL or a Map.",
     file: "recipes/config/config-tree.ts",
-    line: "inspect(value, inFull)",
+    line: "inspect(content, inFull)",
     broken: '""',
     killedBy: ["config-binding", "a secret is masked in every container"],
   },
