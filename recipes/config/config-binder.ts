@@ -176,7 +176,8 @@ export class ConfigBinder {
 
   /**
    * For each issue, selects the next combination of the readings at or below its path. Once those are exhausted, the
-   * search moves to an enclosing union or preprocessor, which may blame the wrong value. Returns `false` if nothing is left to try.
+   * search moves to an enclosing union or preprocessor, which may blame the wrong value. Returns `false` if nothing is
+   * left to try.
    */
   #advance(issues: readonly SourceProblem[]): boolean {
     const blamed = new Set(issues.map(({ path }) => path.reduce((node, name) => node.child(name), this.#root)));

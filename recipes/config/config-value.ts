@@ -200,9 +200,9 @@ export async function parseDocument(source: string): Promise<ParsedDocument> {
   const { tree, scalars } = await readDocument(source);
   const texts: Record<string, string> = {};
   for (const scalar of scalars) {
-    const isText = typeof scalar.value === "number" && isLossy(scalar);
     // Tools write null for a setting that is not set, so it must not become the string "null".
     if (scalar.value === null) continue;
+    const isText = typeof scalar.value === "number" && isLossy(scalar);
     if (isText) Reflect.set(valueAt(tree, scalar.path.slice(0, -1)) as object, scalar.path.at(-1)!, scalar.text);
     texts[pathId(scalar.path)] = isText ? String(scalar.value) : scalar.text;
   }

@@ -20,12 +20,9 @@ export function hintsOf(schema: StandardSchema): Schema {
 function describeLazily(root: object, describeOne: (part: object, describe: Describe) => Schema): Schema {
   const described = new WeakMap<object, Schema>();
   const resolve = (part: object): Schema => {
-    if (!described.has(part))
-      described.set(
-        part,
-        orAnything(() => describeOne(part, describe)),
-      );
-    return described.get(part)!;
+    const schema = described.get(part) ?? orAnything(() => describeOne(part, describe));
+    described.set(part, schema);
+    return schema;
   };
   const describe: Describe = (part) => ({
     get allOf() {
