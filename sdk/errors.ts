@@ -33,7 +33,7 @@ export type ErrorCode =
   | "CODEC"
   /** The requested revision has been compacted. */
   | "COMPACTED"
-  /** The configuration is malformed or does not satisfy its schema. */
+  /** The configuration is malformed, does not satisfy its schema, or was rejected by `apply`. */
   | "CONFIG_INVALID"
   /** A configuration source could not be read, and there is no valid fallback. */
   | "CONFIG_UNAVAILABLE"
