@@ -1,6 +1,7 @@
 // The production environment of a member: system clock, real file system and LMDB.
 
 import { join } from "node:path";
+import { checkRow } from "../core/state/row-checks.ts";
 import { fsyncCurrentGeneration, removeObsoleteGenerations, storeExists } from "../core/storage/generations.ts";
 import { LmdbStore } from "../core/storage/lmdb-store.ts";
 import { openDataDir, openWalDir } from "../datadir/data-dir.ts";
@@ -35,7 +36,7 @@ export const systemEnv: Env = {
           `or replace this member: ${replacementAdvice}.`,
       );
     }
-    const store = new LmdbStore({ dir: storeDir, clock, metrics, logger });
+    const store = new LmdbStore({ dir: storeDir, clock, metrics, logger, checkRow });
     try {
       await fsyncCurrentGeneration(storeDir);
       await disk.syncDir(dir);

@@ -4,6 +4,8 @@
 import type { ByteString } from "../../lib/byte-string.ts";
 import { CodedError } from "../../lib/coded-error.ts";
 
+export { CorruptRecordError } from "../storage/backend.ts";
+
 export const stateErrorCodes = [
   "key-not-found",
   "compacted",
@@ -75,16 +77,4 @@ export class LeaseLimitError extends StateError {
  */
 export class StateReplacedError extends Error {
   override readonly name = "StateReplacedError";
-}
-
-/**
- * A stored record is corrupt or missing. This fails a read, and stops the member if it happens while applying a
- * command.
- */
-export class CorruptRecordError extends Error {
-  override readonly name = "CorruptRecordError";
-
-  constructor(table: string, key: ByteString) {
-    super(`corrupt record in table ${table}, key ${Buffer.from(key.slice(0, 64), "latin1").toString("hex")}`);
-  }
 }

@@ -3,6 +3,7 @@
 // a restart. The position row, with sizes in bytes:
 //
 //     applied index 6, applied term 6, current revision 6, compact revision + 1 6, swept revision 6, swept sub 4, crc 4
+import type { ByteString } from "../../lib/byte-string.ts";
 import { crc32 } from "../../lib/crc32.ts";
 import type { Backend, TableReader } from "../storage/backend.ts";
 import { decodeCheckedRow, encodeCheckedRow } from "./checked-row.ts";
@@ -58,7 +59,7 @@ export function writePosition(backend: Backend, position: AppliedPosition): void
 const configurationKey = "configuration";
 
 /** Returns the encoded Raft configuration, which is opaque to this module. */
-export function readConfiguration(backend: Backend): Uint8Array | undefined {
+export function readConfiguration(backend: MetaReader): Uint8Array | undefined {
   const bytes = backend.get("meta", configurationKey);
   if (bytes === undefined) return undefined;
   const row = Buffer.from(bytes);
@@ -142,4 +143,19 @@ export function readFeatureVersion(backend: MetaReader): number {
 
 export function writeFeatureVersion(backend: Backend, version: number): void {
   backend.set("meta", featureVersionKey, encodeCheckedRow(featureVersionKey, Buffer.from(String(version))));
+}
+
+/** The checksums of these rows do not cover their keys. With a corrupt key, they fail the check of the other rows. */
+const readers = new Map<ByteString, (reader: MetaReader) => unknown>([
+  [positionKey, readPosition],
+  [configurationKey, readConfiguration],
+  [historyKey, readHistoryId],
+  [authKey, readAuthPosition],
+]);
+
+/** Verifies any row of the table. @throws CorruptRecordError */
+export function checkMetaRow(key: ByteString, value: Uint8Array): void {
+  const read = readers.get(key);
+  if (read === undefined) decodeCheckedRow("meta", key, value);
+  else read({ get: () => value });
 }

@@ -1,28 +1,15 @@
 // The scrub verifies every row of the store. Checksums detect bit flips. Cross-checks between tables detect stale
 // pages, whose rows have valid checksums. LMDB detects neither.
 
-import { type ByteString, uint48FromByteString } from "../../lib/byte-string.ts";
+import { asBuffer, type ByteString, uint48FromByteString } from "../../lib/byte-string.ts";
 import type { Row } from "../storage/backend.ts";
 import { type TableName, tableNames } from "../storage/tables.ts";
-import { checkKeyRow, decodeCheckedRow } from "./checked-row.ts";
-import { readSettings } from "./cluster/settings-table.ts";
 import { CorruptRecordError } from "./errors.ts";
-import { decodeLeaseRow } from "./lease/lease-store.ts";
-import {
-  readAuthPosition,
-  readConfiguration,
-  readDowngradeTarget,
-  readFeatureVersion,
-  readHistoryId,
-  readPosition,
-} from "./meta.ts";
 import { unescapeKey } from "./mvcc/key-escape.ts";
-import { decodePrefixRow } from "./mvcc/key-space.ts";
 import type { MvccStore } from "./mvcc/mvcc-store.ts";
 import { decodeEventRow, decodeVersionRow, type KeyVersion, keyOfKeyValue } from "./mvcc/record.ts";
 import { eventKeyOf, type Revision, revisionOfEventKey } from "./mvcc/revision.ts";
-import { revisionLogPrefix } from "./mvcc/revision-log.ts";
-import { readQuotas } from "./quota/quota-table.ts";
+import { checkRow, supersededAt } from "./row-checks.ts";
 import type { Steps, WorkBudget } from "./work-budget.ts";
 
 /** Verifies one row. Called with undefined at the end of the table. */
@@ -33,7 +20,7 @@ type RowCheck = (row: Row | undefined) => void;
  * @throws CorruptRecordError
  */
 export function* scrub(store: MvccStore, budget: WorkBudget): Steps<void> {
-  const checks = checksOf(store);
+  const checks = crossChecksOf(store);
   for (const table of tableNames) {
     const check = checks[table];
     let from: ByteString | undefined = "";
@@ -51,63 +38,39 @@ function checkSome(
   store: MvccStore,
   table: TableName,
   from: ByteString,
-  check: RowCheck,
+  check: RowCheck | undefined,
   budget: WorkBudget,
 ): ByteString | undefined {
   for (const row of store.backend.scan(table, from, undefined)) {
-    check(row);
+    checkRow(store.backend, table, row.key, { bytes: asBuffer(row.value), at: 0, length: row.value.length });
+    check?.(row);
     if (budget.spend(1, row.value.length)) return `${row.key}\0`;
   }
-  check(undefined);
+  check?.(undefined);
   return undefined;
 }
 
-/** The mapped type makes a table without a check a compile error. */
-function checksOf(store: MvccStore): { readonly [T in TableName]: RowCheck } {
+/** Returns the checks between tables. */
+function crossChecksOf(store: MvccStore): { readonly [T in TableName]?: RowCheck } {
   const { backend, keySpace } = store;
   const longKey = (tableKey: ByteString, rest: ByteString): ByteString =>
     keySpace.expand(uint48FromByteString(tableKey, 0)) + rest;
-  const checkVersion = (version: KeyVersion): void => {
-    const eventKey = eventKeyOf(version.modRevision, version.sub);
-    if (backend.locate("events", eventKey) === undefined) throw new CorruptRecordError("events", eventKey);
-  };
-  const supersededAt = (tableKey: ByteString): number => uint48FromByteString(tableKey, tableKey.length - 6);
-  const each =
-    (check: (row: Row) => void): RowCheck =>
+  const hasEvent =
+    (decode: (row: Row) => KeyVersion): RowCheck =>
     (row) => {
-      if (row !== undefined) check(row);
+      if (row === undefined) return;
+      const { modRevision, sub } = decode(row);
+      const eventKey = eventKeyOf(modRevision, sub);
+      if (backend.locate("events", eventKey) === undefined) throw new CorruptRecordError("events", eventKey);
     };
-  const keyRow = (table: TableName): RowCheck => each(({ key, value }) => checkKeyRow(table, key, value));
-  const checkedRow = (table: TableName): RowCheck => each(({ key, value }) => void decodeCheckedRow(table, key, value));
   return {
-    meta: (row) => {
-      if (row?.key.startsWith(revisionLogPrefix)) decodeCheckedRow("meta", row.key, row.value);
-      if (row !== undefined) return;
-      readPosition(backend);
-      readConfiguration(backend);
-      readHistoryId(backend);
-      readAuthPosition(backend);
-      readDowngradeTarget(backend);
-      readFeatureVersion(backend);
-      readSettings(backend);
-      readQuotas(backend);
-    },
-    current: each(({ key, value }) => checkVersion(decodeVersionRow(key, value))),
-    longCurrent: each(({ key, value }) => checkVersion(decodeVersionRow(longKey(key, key.slice(6)), value))),
-    history: each(({ key, value }) => checkVersion(decodeVersionRow(unescapeKey(key, 0), value, supersededAt(key)))),
-    longHistory: each(({ key, value }) =>
-      checkVersion(decodeVersionRow(longKey(key, unescapeKey(key, 6)), value, supersededAt(key))),
+    current: hasEvent(({ key, value }) => decodeVersionRow(key, value)),
+    longCurrent: hasEvent(({ key, value }) => decodeVersionRow(longKey(key, key.slice(6)), value)),
+    history: hasEvent(({ key, value }) => decodeVersionRow(unescapeKey(key, 0), value, supersededAt(key))),
+    longHistory: hasEvent(({ key, value }) =>
+      decodeVersionRow(longKey(key, unescapeKey(key, 6)), value, supersededAt(key)),
     ),
     events: eventCheck(store),
-    prefixes: each(({ key, value }) => void decodePrefixRow("prefixes", key, value)),
-    prefixParents: each(({ key, value }) => void decodePrefixRow("prefixParents", key, value)),
-    leases: each(({ key, value }) => void decodeLeaseRow(key, value)),
-    leaseKeys: keyRow("leaseKeys"),
-    members: checkedRow("members"),
-    removedMembers: keyRow("removedMembers"),
-    alarms: keyRow("alarms"),
-    authUsers: checkedRow("authUsers"),
-    authRoles: checkedRow("authRoles"),
   };
 }
 

@@ -62,7 +62,7 @@ export interface RowCursor extends RowSpan {
   next(): boolean;
   /** Returns the current value as bytes that the caller may keep. Call it while the span is valid. */
   value(): Uint8Array;
-  /** Idempotent. An unclosed cursor keeps its read transaction open, which prevents LMDB from reusing pages. */
+  /** Idempotent. */
   close(): void;
 }
 
@@ -216,4 +216,16 @@ export type StorageErrorCode = "no-space" | "rolled-back" | "locked" | "corrupt"
 /** An operational error of the store. */
 export class StorageError extends CodedError<StorageErrorCode> {
   override readonly name = "StorageError";
+}
+
+/**
+ * A stored record is corrupt or missing. This fails a read, and stops the member if it happens while applying a
+ * command.
+ */
+export class CorruptRecordError extends Error {
+  override readonly name = "CorruptRecordError";
+
+  constructor(table: string, key: ByteString) {
+    super(`corrupt record in table ${table}, key ${Buffer.from(key.slice(0, 64), "latin1").toString("hex")}`);
+  }
 }

@@ -69,6 +69,18 @@ function allocateReadBuffer(root: LmdbEnvironment["root"]): void {
   hasReadBuffer = true;
 }
 
+/** The library's read buffer, and a regular Buffer over the same memory. */
+let readBuffer: { readonly given: Uint8Array; readonly bytes: Buffer } | undefined;
+
+/** Locates a value that the library has just read. */
+export function spanOf(given: Uint8Array): RowSpan {
+  if (readBuffer?.given !== given) {
+    // The library overrides the buffer's `length` property, which native Buffer methods ignore. Use a regular view.
+    readBuffer = { given, bytes: Buffer.from(given.buffer, given.byteOffset, given.byteLength) };
+  }
+  return { bytes: readBuffer.bytes, at: 0, length: given.length };
+}
+
 /**
  * Opens the store in `dir`, creating it and any missing table.
  * @throws StorageError
@@ -163,7 +175,7 @@ export function pagesOf(
 const noSpaceCodes = new Set<unknown>([28, "ENOSPC", -30792, 122, "EDQUOT", 27, "EFBIG"]);
 /** On Windows, LMDB returns Win32 codes: ERROR_HANDLE_DISK_FULL, ERROR_DISK_FULL and ERROR_DISK_QUOTA_EXCEEDED. */
 const windowsNoSpaceCodes = new Set<unknown>([39, 112, 1295]);
-const corruptCodes = new Set<unknown>([-30797, -30796, -30793, -30794]);
+const corruptCodes = new Set<unknown>([-30797, -30796, -30793, -30794, -30784]);
 
 // LMDB reports a short write as EIO, even if the cause is a full disk.
 const shortWriteCodes = new Set<unknown>([5, "EIO"]);
@@ -189,7 +201,10 @@ export function toStorageError(
     code = "no-space";
   else if (platform === "win32" && windowsNoSpaceCodes.has(number)) code = "no-space";
   else if (shortWriteCodes.has(number) && freeBytes() < largestWriteBytes) code = "no-space";
-  else if (corruptCodes.has(number) || /MDB_(CORRUPTED|PAGE_NOTFOUND|INVALID|VERSION_MISMATCH)/.test(error.message)) {
+  else if (
+    corruptCodes.has(number) ||
+    /MDB_(CORRUPTED|PAGE_NOTFOUND|INVALID|VERSION_MISMATCH|INCOMPATIBLE)/.test(error.message)
+  ) {
     code = "corrupt";
   }
   const reason = code === "no-space" && shortWriteCodes.has(number) ? "No space left on device" : error.message;

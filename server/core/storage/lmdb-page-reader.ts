@@ -5,10 +5,12 @@
 // The caller holds a read transaction, so the pages that are reachable from its roots do not change. The layout is that
 // of lmdb 2.9.4 on a 64-bit machine, in the machine's byte order. Sizes are in bytes.
 //
-//     page        := number 8, transaction 8, unused 2, flags 2, size of the offsets 2, unused 2, offsets 2 each, nodes
+//     page        := number 8, transaction 8, unused 2, flags 2, size of the offsets 2, start of the nodes 2,
+//                    offsets 2 each, nodes
 //     branch node := child page 4, its high bits 2, key size 2, key
-//     leaf node   := value size 4, flags 2, key size 2, key, value or number of its first overflow page 8
-//     tree        := unused 6, depth 2, page counts 24, rows 8, root page 8
+//     leaf node   := value size 4, flags 2, key size 2, key, value or overflow
+//     overflow    := first page 8, transaction 8, number of pages 8
+//     tree        := unused 4, flags 2, depth 2, page counts 24, rows 8, root page 8
 //
 // Offsets count from the end of the page header. An overflow value follows the header of its first page.
 import { readSync } from "node:fs";
@@ -18,12 +20,12 @@ import { StorageError } from "./backend.ts";
 import type { BatchEncoder } from "./batch-codec.ts";
 import { type TableName, tableNames } from "./tables.ts";
 
-const isLittleEndian = endianness() === "LE";
-const pageHeaderBytes = 24;
-const nodeHeaderBytes = 8;
-const treeBytes = 48;
-const pageFlags = { branch: 1, leaf: 2 } as const;
-const overflowFlag = 1;
+export const isLittleEndian = endianness() === "LE";
+export const pageHeaderBytes = 24;
+export const nodeHeaderBytes = 8;
+export const treeBytes = 48;
+export const pageFlags = { branch: 1, leaf: 2 } as const;
+export const overflowFlag = 1;
 /** Consecutive leaves are read with one system call, up to this size. It should fit the CPU's cache. */
 const runBytes = 128 * 1024;
 
@@ -36,7 +38,7 @@ export interface PageFile {
 
 const viewOf = (bytes: Uint8Array): DataView => new DataView(bytes.buffer, bytes.byteOffset, bytes.length);
 
-function uint64At(view: DataView, at: number): number {
+export function uint64At(view: DataView, at: number): number {
   const first = view.getUint32(at, isLittleEndian);
   const second = view.getUint32(at + 4, isLittleEndian);
   return isLittleEndian ? first + second * 2 ** 32 : first * 2 ** 32 + second;

@@ -11,30 +11,33 @@ import { type Logger, silentLogger } from "../../lib/logger.ts";
 import type { Histogram, Metrics } from "../../lib/metrics/metrics.ts";
 import { nextTurn } from "../../lib/sleep.ts";
 import {
+  CorruptRecordError,
   type Row,
   type RowCount,
-  type RowCursor,
   type RowSpan,
   type StagedRows,
   StorageError,
   type TableDump,
+  type TableReader,
   type TableStore,
 } from "./backend.ts";
 import { BatchEncoder } from "./batch-codec.ts";
 import { scanRows } from "./cursors.ts";
 import { createGeneration, currentGeneration, stagingDirOf } from "./generations.ts";
 import { copyStore } from "./lmdb-copy.ts";
-import { LmdbCursor, type LmdbRange, spanOf } from "./lmdb-cursor.ts";
 import {
   closeLmdbEnvironment,
   type LmdbEnvironment,
   type LmdbView,
   openLmdbEnvironment,
+  pagesOf,
   rowCountOf,
   sizeOf,
+  spanOf,
   toStorageError,
 } from "./lmdb-environment.ts";
 import { loadRows, moveRows, removeStagingDir } from "./lmdb-load.ts";
+import { PageCursor, PageView } from "./lmdb-page-cursor.ts";
 import { type Chunk, LmdbWriter } from "./lmdb-writer.ts";
 import { type TableName, tableNames } from "./tables.ts";
 
@@ -44,8 +47,6 @@ const copyTurnBytes = 256 * 1024;
 const copyRowBytes = 128;
 /** Batches are sent to the writer thread in chunks of this size, two at a time. A larger row gets a larger chunk. */
 const chunkBytes = 1024 * 1024;
-/** The library's cursor offset is a 32-bit integer. */
-const maxRowsPerCount = 0xffff_ffff;
 
 export interface LmdbStoreOptions {
   /** The store directory. Created if it does not exist. */
@@ -54,6 +55,11 @@ export interface LmdbStoreOptions {
   readonly metrics: Metrics;
   /** Default: nothing is logged. */
   readonly logger?: Logger;
+  /**
+   * Verifies the checksum of a row that a range contains or borders on. `reader` reads the same version of the tables.
+   * Default: only pages are verified.
+   */
+  readonly checkRow?: (reader: Pick<TableReader, "get">, table: TableName, key: ByteString, row: RowSpan) => void;
 }
 
 export class LmdbStore implements TableStore {
@@ -74,6 +80,8 @@ export class LmdbStore implements TableStore {
    * iteration. It is managed explicitly here, so that it advances exactly when the sealed layer is dropped.
    */
   #view: { readonly transaction: LmdbView };
+  /** The pages of `#view`. */
+  readonly #pages: PageView;
   #lastDumpId = 0;
   #lastStagingId = 0;
   #isClosed = false;
@@ -87,6 +95,10 @@ export class LmdbStore implements TableStore {
     this.#clock = options.clock;
     this.#commitSeconds = options.metrics.histogram("etcd_disk_backend_commit_duration_seconds");
     this.#logger = options.logger ?? silentLogger;
+    this.#pages = new PageView(
+      () => pagesOf(this.#environment, this.#generationDir, this.#view.transaction, tableNames),
+      (table, key, row) => options.checkRow?.(this, table, key, row),
+    );
     mkdirSync(options.dir, { recursive: true });
     this.#generationDir = currentGeneration(options.dir);
     mkdirSync(this.#generationDir, { recursive: true, mode: 0o700 });
@@ -97,6 +109,7 @@ export class LmdbStore implements TableStore {
 
   #newestView(): { readonly transaction: LmdbView } {
     const { root } = this.#environment;
+    this.#pages.reset();
     root.resetReadTxn();
     return { transaction: root.useReadTransaction() };
   }
@@ -111,30 +124,33 @@ export class LmdbStore implements TableStore {
   }
 
   locate(table: TableName, key: ByteString): RowSpan | undefined {
-    const given = this.#environment.tables[table].getBinaryFast(key, this.#view);
-    return given === undefined ? undefined : spanOf(given);
+    let given: Buffer | undefined;
+    try {
+      given = this.#environment.tables[table].getBinaryFast(key, this.#view);
+    } catch (cause) {
+      // The library's error for a corrupt page does not always say so.
+      this.#checkAbsent(table, key);
+      throw cause;
+    }
+    if (given !== undefined) return spanOf(given);
+    this.#checkAbsent(table, key);
+    return undefined;
+  }
+
+  #checkAbsent(table: TableName, key: ByteString): void {
+    if (this.cursor(table, key, `${key}\0`).advance()) throw new CorruptRecordError(table, key);
   }
 
   scan(table: TableName, from: ByteString, to: ByteString | undefined): IterableIterator<Row> {
     return scanRows(this, table, from, to);
   }
 
-  cursor(table: TableName, from: ByteString, to: ByteString | undefined): RowCursor {
-    return new LmdbCursor(this.#environment.tables[table], this.#rangeOf(from, to));
+  cursor(table: TableName, from: ByteString, to: ByteString | undefined): PageCursor {
+    return new PageCursor(this.#pages, table, from, to);
   }
 
   count(table: TableName, from: ByteString, to: ByteString | undefined, maxRows: number): RowCount {
-    const database = this.#environment.tables[table];
-    const range = this.#rangeOf(from, to);
-    const offset = Math.min(maxRows, maxRowsPerCount);
-    // The cursor skips `offset` rows natively. If another row follows, the count has reached the limit.
-    for (const next of database.getKeys({ ...range, offset, limit: 1 })) return { rows: offset, next };
-    return { rows: database.getCount(range), next: undefined };
-  }
-
-  #rangeOf(from: ByteString, to: ByteString | undefined): LmdbRange {
-    const { transaction } = this.#view;
-    return to === undefined ? { start: from, transaction } : { start: from, end: to, transaction };
+    return this.cursor(table, from, to).count(maxRows);
   }
 
   async write(batch: Iterable<Uint8Array>, onVisible: () => void): Promise<void> {
@@ -245,9 +261,10 @@ export class LmdbStore implements TableStore {
     };
     let isCommitted = false;
     try {
-      this.#generationDir = await createGeneration(this.#dir, write);
+      const dir = await createGeneration(this.#dir, write);
       isCommitted = true;
-      this.#environment = openLmdbEnvironment(this.#generationDir);
+      this.#environment = openLmdbEnvironment(dir);
+      this.#generationDir = dir;
     } catch (cause) {
       if (!isCommitted && cause instanceof StorageError && cause.code !== "io") throw cause;
       this.#failure = new StorageError("io", `${(cause as Error).message}; check the disk and restart the member`, {
@@ -299,6 +316,7 @@ export class LmdbStore implements TableStore {
     this.#isClosed = true;
     await this.#writer.close();
     await Promise.allSettled(this.#dumps.size === 0 ? this.#retiring : []);
+    this.#pages.reset();
     this.#view.transaction.done();
     try {
       await closeLmdbEnvironment(this.#environment);

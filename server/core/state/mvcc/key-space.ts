@@ -143,17 +143,7 @@ export class KeySpace {
 
   /** Returns the key bytes that a prefix ID stands for. */
   expand(prefix: number): ByteString {
-    const segments: ByteString[] = [];
-    let current = prefix;
-    while (current !== noPrefix) {
-      const number = uint48ToByteString(current);
-      const row = this.#backend.get("prefixParents", number);
-      if (row === undefined) throw new CorruptRecordError("prefixParents", number);
-      const tableKey = decodePrefixRow("prefixParents", number, row);
-      segments.push(tableKey.slice(6));
-      current = uint48FromByteString(tableKey, 0);
-    }
-    return segments.reverse().join("");
+    return expandPrefix(this.#backend, prefix);
   }
 
   /** Yields the spans that cover [from, to), in key order. An undefined `to` is unbounded. */
@@ -161,6 +151,21 @@ export class KeySpace {
     if (this.#lastPrefix !== noPrefix) yield* spansUnder(this.#backend, noPrefix, "", from, to);
     else yield shortSpan(clamp(from), to === undefined ? undefined : clamp(to));
   }
+}
+
+/** See {@link KeySpace.expand}. */
+export function expandPrefix(reader: Pick<TableReader, "get">, prefix: number): ByteString {
+  const segments: ByteString[] = [];
+  let current = prefix;
+  while (current !== noPrefix) {
+    const number = uint48ToByteString(current);
+    const row = reader.get("prefixParents", number);
+    if (row === undefined) throw new CorruptRecordError("prefixParents", number);
+    const tableKey = decodePrefixRow("prefixParents", number, row);
+    segments.push(tableKey.slice(6));
+    current = uint48FromByteString(tableKey, 0);
+  }
+  return segments.reverse().join("");
 }
 
 function shortLocation(key: ByteString): KeyLocation {

@@ -211,7 +211,7 @@ export class RangeScan {
   }
 
   #stepCount(span: KeySpan, budget: number): number {
-    // Counting rows natively is about ten times faster than reading them.
+    // Counting rows by their pages is about ten times faster than reading them.
     const maxRows = Math.max(1, budget * 10);
     const { rows, next } = this.#source.reader.count(span.currentTable, span.currentFrom, span.currentTo, maxRows);
     this.#countOnlyRows += rows + this.#difference(span.currentFrom, next ?? span.currentTo);

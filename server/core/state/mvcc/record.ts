@@ -45,8 +45,8 @@ export function putVersionRow({ bytes, at }: RowSpace, version: KeyVersion, supe
   putUint32(bytes, at + versionRowCrcAt, versionChecksum(version.key, supersededAt, bytes, at));
 }
 
-function versionChecksum(key: ByteString, supersededAt: number, bytes: Buffer, at: number): number {
-  const ofKey = crc32OfByteString(key);
+function versionChecksum(key: ByteString, supersededAt: number, bytes: Buffer, at: number, prefixChecksum = 0): number {
+  const ofKey = crc32OfByteString(key, prefixChecksum);
   const seed = supersededAt === 0 ? ofKey : crc32OfByteString(uint48ToByteString(supersededAt), ofKey);
   return crc32(bytes, at, at + versionRowCrcAt, seed);
 }
@@ -56,14 +56,24 @@ export function decodeVersionRow(key: ByteString, row: Uint8Array, supersededAt 
   return decodeVersionAt(key, { bytes: asBuffer(row), at: 0, length: row.length }, supersededAt);
 }
 
-/** Like {@link decodeVersionRow}, for a row inside a larger buffer. */
-export function decodeVersionAt(key: ByteString, { bytes, at, length }: RowSpan, supersededAt = 0): KeyVersion {
+/**
+ * @param prefixChecksum The CRC-32 of the part of the user key that precedes `key`.
+ * @throws CorruptRecordError if the row's size or checksum is wrong.
+ */
+export function checkVersionRow(key: ByteString, row: RowSpan, supersededAt: number, prefixChecksum = 0): void {
+  const { bytes, at, length } = row;
   if (
     length !== versionRowBytes ||
-    readUint32(bytes, at + versionRowCrcAt) !== versionChecksum(key, supersededAt, bytes, at)
+    readUint32(bytes, at + versionRowCrcAt) !== versionChecksum(key, supersededAt, bytes, at, prefixChecksum)
   ) {
     throw new CorruptRecordError(supersededAt === 0 ? "current" : "history", key);
   }
+}
+
+/** Like {@link decodeVersionRow}, for a row inside a larger buffer. */
+export function decodeVersionAt(key: ByteString, row: RowSpan, supersededAt = 0): KeyVersion {
+  checkVersionRow(key, row, supersededAt);
+  const { bytes, at } = row;
   const hasLease = readUint32(bytes, at + 22) !== 0 || readUint32(bytes, at + 26) !== 0;
   return {
     key,
@@ -97,7 +107,7 @@ export function eventRowLength(keyValue: KeyValue): number {
 }
 
 /**
- * Encodes an event row into preallocated space.
+ * Encodes an event row into preallocated space, and returns its checksum.
  * @param eventKey The row's key, which the checksum covers.
  */
 export function putEventRow(
@@ -106,7 +116,7 @@ export function putEventRow(
   kind: EventKind,
   previous: Revision | undefined,
   keyValue: KeyValue,
-): void {
+): number {
   bytes[at] = kind === "put" ? putByte : deleteByte;
   // No event has revision 0, so 0 means that there is no previous version.
   putUint48(bytes, at + 1, previous === undefined ? 0 : previous.main);
@@ -117,6 +127,7 @@ export function putEventRow(
   bytes[end + 1] = checksum >>> 8;
   bytes[end + 2] = checksum >>> 16;
   bytes[end + 3] = checksum >>> 24;
+  return checksum;
 }
 
 /** Returns a view of the KeyValue in an event row, without verifying the checksum. */

@@ -1,4 +1,4 @@
-// Dumps read LMDB's pages themselves, and loads write a new generation. Both are checked against the library's cursors.
+// Dumps read LMDB's pages themselves, and loads write a new generation. Both are checked against cursors.
 import assert from "node:assert/strict";
 import { mkdirSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";

@@ -1,0 +1,94 @@
+// Verifies a row of any table by its checksum, for rows that the state machine does not decode itself: the neighbors
+// of a missing key or of a range, and the rows of a scrub or a snapshot.
+import { asBuffer, type ByteString, byteStringFrom, uint48FromByteString } from "../../lib/byte-string.ts";
+import { crc32OfByteString } from "../../lib/crc32.ts";
+import type { RowSpan, TableReader } from "../storage/backend.ts";
+import { changeHeadBytes, keyLengthAt, valueLengthAt } from "../storage/batch-codec.ts";
+import { type TableName, tableNames } from "../storage/tables.ts";
+import { checkKeyRow, decodeCheckedRow } from "./checked-row.ts";
+import { CorruptRecordError } from "./errors.ts";
+import { decodeLeaseRow } from "./lease/lease-store.ts";
+import { checkMetaRow } from "./meta.ts";
+import { unescapeKey } from "./mvcc/key-escape.ts";
+import { decodePrefixRow, expandPrefix } from "./mvcc/key-space.ts";
+import { checkVersionRow, locateKeyValue } from "./mvcc/record.ts";
+
+/** The size of a prefix ID, and of a revision in a key. */
+const numberBytes = 6;
+
+/** Returns the revision at which the version in a row of `history` or `longHistory` was superseded. */
+export const supersededAt = (key: ByteString): number => uint48FromByteString(key, key.length - numberBytes);
+
+/**
+ * @param reader Resolves the prefix of a long key.
+ * @throws CorruptRecordError
+ */
+export function checkRow(reader: Pick<TableReader, "get">, table: TableName, key: ByteString, row: RowSpan): void {
+  const prefix = hasPrefixId(table) ? expandPrefix(reader, uint48FromByteString(key, 0)) : "";
+  checkRowAfter(crc32OfByteString(prefix), table, key, row);
+}
+
+const hasPrefixId = (table: TableName): boolean => table === "longCurrent" || table === "longHistory";
+
+/** @param prefixChecksum The CRC-32 of the bytes that the key's prefix ID stands for. */
+function checkRowAfter(prefixChecksum: number, table: TableName, key: ByteString, row: RowSpan): unknown {
+  const start = hasPrefixId(table) ? numberBytes : 0;
+  const value = (): Uint8Array => row.bytes.subarray(row.at, row.at + row.length);
+  switch (table) {
+    case "current":
+    case "longCurrent":
+      return checkVersionRow(key.slice(start), row, 0, prefixChecksum);
+    case "history":
+    case "longHistory":
+      return checkVersionRow(unescapeKey(key, start), row, supersededAt(key), prefixChecksum);
+    case "events":
+      return locateKeyValue(key, row);
+    case "meta":
+      return checkMetaRow(key, value());
+    case "prefixes":
+    case "prefixParents":
+      return decodePrefixRow(table, key, value());
+    case "leases":
+      return decodeLeaseRow(key, value());
+    case "leaseKeys":
+    case "removedMembers":
+    case "alarms":
+      return checkKeyRow(table, key, value());
+    case "members":
+    case "authUsers":
+    case "authRoles":
+      return decodeCheckedRow(table, key, value());
+  }
+}
+
+/** All tables, in the order that {@link verifiedChunks} needs: prefixes precede the keys that use them. */
+export const verifiableTables: readonly TableName[] = [...new Set<TableName>(["prefixParents", ...tableNames])];
+
+/**
+ * Passes on the chunks of a dump of {@link verifiableTables}, each after verifying the checksums and order of its rows.
+ * @throws CorruptRecordError
+ */
+export async function* verifiedChunks(chunks: AsyncIterable<Uint8Array>): AsyncIterable<Uint8Array> {
+  /** By prefix ID. A prefix has a higher ID than its parent. */
+  const prefixChecksums = new Map<number, number>();
+  const checksumOf = (key: ByteString): number => prefixChecksums.get(uint48FromByteString(key, 0)) ?? 0;
+  let [lastTable, lastKey] = ["", ""];
+  for await (const chunk of chunks) {
+    const row = { bytes: asBuffer(chunk), at: 0, length: 0 };
+    for (let at = 0; at < chunk.length; at = row.at + row.length) {
+      const table = tableNames[chunk[at] as number] as TableName;
+      row.at = at + changeHeadBytes + keyLengthAt(chunk, at);
+      row.length = valueLengthAt(chunk, at);
+      const key = byteStringFrom(row.bytes, at + changeHeadBytes, row.at);
+      if (table === lastTable && key <= lastKey) throw new CorruptRecordError(table, key);
+      lastTable = table;
+      lastKey = key;
+      checkRowAfter(hasPrefixId(table) ? checksumOf(key) : 0, table, key, row);
+      if (table !== "prefixParents") continue;
+      const parentAndSegment = decodePrefixRow(table, key, chunk.subarray(row.at, row.at + row.length));
+      const checksum = crc32OfByteString(parentAndSegment.slice(numberBytes), checksumOf(parentAndSegment));
+      prefixChecksums.set(uint48FromByteString(key, 0), checksum);
+    }
+    yield chunk;
+  }
+}

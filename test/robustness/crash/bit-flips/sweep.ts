@@ -1,0 +1,88 @@
+// Flips one bit at a time in a real store, and compares every answer with that of the intact store.
+import { type ChildProcess, fork } from "node:child_process";
+import { readFileSync } from "node:fs";
+import { join } from "node:path";
+import { createInterface } from "node:readline";
+import type { Random } from "../../../../server/lib/random.ts";
+import { createSampleStore } from "./sample-store.ts";
+import type { Report, Trial } from "./trial.ts";
+
+/** In order of precedence. `crashed` includes a process that hangs. */
+const outcomes = ["wrong", "crashed", "unnamed", "detected", "harmless"] as const;
+
+export interface TrialResult extends Trial {
+  readonly bit: number;
+  readonly outcome: (typeof outcomes)[number];
+  readonly detail: string;
+}
+
+const moments = ["closed", "read", "flush"] as const;
+const hangMs = 60_000;
+
+class TrialProcess {
+  readonly child: ChildProcess;
+  readonly #lines: AsyncIterator<string>;
+
+  constructor(pristine: string, dir: string) {
+    this.child = fork(new URL("trial.js", import.meta.url), [pristine, dir], {
+      stdio: ["ignore", "pipe", "ignore", "ipc"],
+      execArgv: [],
+    });
+    this.#lines = createInterface({ input: this.child.stdout! })[Symbol.asyncIterator]();
+  }
+
+  /** Returns the first detail of each outcome. */
+  async run(trial: Trial): Promise<Map<string, string>> {
+    const seen = new Map<string, string>();
+    const timer = setTimeout(() => this.child.kill("SIGKILL"), hangMs);
+    this.child.send(trial);
+    for (;;) {
+      const { done, value } = await this.#lines.next();
+      const report = done ? { kind: "crashed", detail: "" } : (JSON.parse(value) as Report);
+      if (report.kind !== "done" && !seen.has(report.kind)) seen.set(report.kind, report.detail);
+      if (done || report.kind === "done") break;
+    }
+    clearTimeout(timer);
+    return seen;
+  }
+}
+
+/** Half of the flips are uniform. The others aim at the first bytes of a page, which describe its structure. */
+function chooseBit(random: Random, file: Buffer): number {
+  if (random.below(2) === 0) return random.below(file.length * 8);
+  const pageBytes = file.readUInt32LE(48);
+  return (random.below(file.length / pageBytes) * pageBytes + random.below(128)) * 8 + random.below(8);
+}
+
+/** @param onResult Gets the damaged file as it was before the trial wrote to it. */
+export async function sweep(
+  dir: string,
+  flips: number,
+  random: Random,
+  onResult: (result: TrialResult, damaged: Buffer) => Promise<void> | void,
+): Promise<void> {
+  const pristine = join(dir, "pristine");
+  await createSampleStore(pristine);
+  const file = readFileSync(join(pristine, "store", "gen-1", "data.mdb"));
+  let runner: TrialProcess | undefined;
+  try {
+    for (let count = 0; count < flips; count++) {
+      if (runner === undefined) {
+        runner = new TrialProcess(pristine, join(dir, "trial"));
+        for (const when of moments) {
+          const seen = await runner.run({ bit: undefined, when });
+          if (seen.size > 0) throw new Error(`the intact store failed: ${JSON.stringify([...seen])}`);
+        }
+      }
+      const trial = { bit: chooseBit(random, file), when: moments[count % moments.length]! };
+      const seen = await runner.run(trial);
+      if (seen.has("crashed")) runner = undefined;
+      const outcome = outcomes.find((each) => seen.has(each)) ?? "harmless";
+      const damaged = Buffer.from(file);
+      damaged[trial.bit >>> 3]! ^= 1 << (trial.bit & 7);
+      await onResult({ ...trial, outcome, detail: seen.get(outcome) ?? "" }, damaged);
+    }
+  } finally {
+    runner?.child.kill("SIGKILL");
+  }
+}
