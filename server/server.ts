@@ -7,6 +7,7 @@ import { passForceFence } from "./bootstrap/force-fence.ts";
 import { ignoredBootstrapFlags } from "./bootstrap/ignored-bootstrap-flags.ts";
 import { discardUnfinishedRestore, RestoreRequired, restoreInitialSnapshot } from "./bootstrap/initial-snapshot.ts";
 import { beginHistory, publish } from "./bootstrap/publish.ts";
+import { recordCorruption } from "./bootstrap/repair.ts";
 import { openRestoreFence, type RestoreFence } from "./bootstrap/restore-fence.ts";
 import type { MemberConfig } from "./config.ts";
 import type { RoleState } from "./core/raft/types.ts";
@@ -15,6 +16,7 @@ import { hostOf } from "./core/replica/membership/peer-urls.ts";
 import type { Replica } from "./core/replica/replica.ts";
 import { acceptedFeatureVersions } from "./core/state/feature-version.ts";
 import type { TableStore } from "./core/storage/backend.ts";
+import { countRun, forgetCrashes, hasCrashedRepeatedly } from "./datadir/crash-count.ts";
 import {
   dataDirMismatchError,
   type Identity,
@@ -24,6 +26,7 @@ import {
   replacementAdvice,
   StartError,
 } from "./datadir/identity.ts";
+import { resumeSetAside } from "./datadir/set-aside.ts";
 import { onBrokenInvariant } from "./lib/assert.ts";
 import type { Clock } from "./lib/clock.ts";
 import { createDeferred } from "./lib/deferred.ts";
@@ -52,6 +55,7 @@ import { fetchCaKeysAfterJoin, openManagedPki, recordTlsRequired } from "./membe
 import type { Membership } from "./member/membership.ts";
 import { MemberMemory, minSharedConnections } from "./member/memory.ts";
 import { describeDisks, describeMember, describeMemory, describeMoves } from "./member/metrics.ts";
+import { startWithRepairs } from "./member/restart.ts";
 import { RevocationGuard } from "./member/revocation-guard.ts";
 import {
   adoptPeerUrls,
@@ -64,6 +68,7 @@ import {
   openMembership,
   peerUrlChecker,
   randomId,
+  repairOverNetwork,
 } from "./member/system-membership.ts";
 import { fetchCluster } from "./peers/fetch-cluster.ts";
 import { PeerListener } from "./peers/peer-listener.ts";
@@ -94,6 +99,7 @@ import type { HttpHandler } from "./transport/http/http-handler.ts";
 import { defaultLimits } from "./transport/limits.ts";
 import { parseListenUrl } from "./transport/listen-url.ts";
 import type { TlsContext } from "./transport/tls/tls-context.ts";
+import { gitSha, productVersion } from "./version.ts";
 
 /** Options of {@link startMember}. */
 export interface StartOptions {
@@ -118,6 +124,7 @@ export interface StartOptions {
  * @experimental
  */
 export interface RunningMember {
+  /** Changes when the member repairs itself, which it does under a new ID. */
   readonly memberId: bigint;
   readonly clusterId: bigint;
   /** URLs of the client listeners, with the ports that were bound. */
@@ -148,6 +155,12 @@ const maxUndoMs = 10_000;
 /** Deadlines and pings are timed on both ends of a connection, and only our own clients can share a test clock. */
 const callClock = systemClock;
 
+/** A member that runs for this long is not in a crash loop. */
+const stableRunMs = 15 * 60_000;
+
+/** Read once, because an upgrade may replace the files of a process that later restarts its member. */
+const build = `${productVersion} ${gitSha()}`;
+
 const removedText = "this member was permanently removed from its cluster and cannot rejoin with the same ID";
 
 /**
@@ -158,9 +171,13 @@ const removedText = "this member was permanently removed from its cluster and ca
  * @throws StartError if the configuration or the data directory is unusable.
  * @throws DataDirLockedError if another member is using the data directory or the WAL directory.
  * @throws FeatureVersionError if the cluster or the data requires a newer build.
- * @throws WalError or StorageError if the WAL or the store is corrupt or cannot be read.
+ * @throws WalError or StorageError if the WAL or the store cannot be read, or is corrupt and cannot be repaired.
  */
-export async function startMember(config: MemberConfig, options: StartOptions): Promise<RunningMember> {
+export function startMember(config: MemberConfig, options: StartOptions): Promise<RunningMember> {
+  return startWithRepairs((hooks) => startOrRestore(config, { ...options, ...hooks }), options);
+}
+
+async function startOrRestore(config: MemberConfig, options: StartOptions): Promise<RunningMember> {
   // Imported lazily, because other environments do not need LMDB.
   const { systemEnv } = await import("./member/system-env.ts");
   if (config.initialSnapshot !== undefined) await discardUnfinishedRestore(config.dataDir, systemEnv.clock);
@@ -174,7 +191,7 @@ export async function startMember(config: MemberConfig, options: StartOptions): 
   }
 }
 
-/** Like {@link startMember}, with the given environment. */
+/** Like {@link startMember}, with the given environment. A member that needs a repair fails, and is repaired by its next start. */
 export async function startMemberOn(env: Env, config: MemberConfig, options: StartOptions): Promise<OpenMember> {
   options.signal?.throwIfAborted();
   const parts = new DisposableStack();
@@ -232,7 +249,23 @@ async function buildMember(
   const context: MemberContext = { env, config, random, logger, metrics, parts, onFailed };
 
   const dirs = await env.openDirs(config, { onLost: onFailed, onOpened: (close) => parts.add(close) });
+  try {
+    return await buildInDirs(context, dirs, { audit, logLevel, onRemoved });
+  } catch (error) {
+    throw await recordCorruption({ disk: env.disk, dir: dirs.dir }, error);
+  }
+}
+
+async function buildInDirs(
+  context: MemberContext,
+  dirs: MemberDirs,
+  { audit, logLevel, onRemoved }: { audit: MemberAudit; logLevel: MutableLogLevel; onRemoved: () => void },
+): Promise<OpenMember> {
+  const { env, config, logger, parts } = context;
+  const { clock, disk } = env;
+  await resumeSetAside({ disk, ...dirs });
   const credentials = await identify(context, dirs);
+  const hasCrashed = await checkAfterCrashes(context, dirs);
   const storage = await openStorage(context, dirs);
   const removal = new AbortController();
   const core = await openCore(context, credentials, storage, () => {
@@ -252,6 +285,7 @@ async function buildMember(
   // The listeners open before Raft starts, so that probes can tell a member without a quorum from a dead one.
   const { clientMux, ...urls } = await listenForClients(context, opened, api, connections, credentials.pki);
   await startAndCatchUp(context, opened, fence);
+  if (hasCrashed) await scrubBeforeServing(context, core.replica);
   await writeClusterRecord(context, credentials.identity);
   await startVersionMonitor(context, opened);
   const { replica } = core;
@@ -332,8 +366,9 @@ interface ClientListeners extends Pick<RunningMember, "clientUrls" | "httpUrls" 
 }
 
 /** Loads the member's peer certificates and IDs. At the first start, it founds or joins a cluster to get them. */
-async function identify(context: MemberContext, { dir }: MemberDirs): Promise<MemberCredentials> {
+async function identify(context: MemberContext, dirs: MemberDirs): Promise<MemberCredentials> {
   const { env, config } = context;
+  const { dir } = dirs;
   const { clock, disk } = env;
   const pki = await openManagedPki(context, dir);
   const peerTls = await certificatesOf(config.peerTls, dir, "peer", config.listenPeerUrls, clock);
@@ -344,6 +379,7 @@ async function identify(context: MemberContext, { dir }: MemberDirs): Promise<Me
   const fetch = (urls: readonly string[]) =>
     fetchCluster(urls, { clock, timeoutMs: timeouts.dialMs, logger, tls: dialTls });
   const listenerTls = await openTls(context, "peer", peerTls);
+  await repairOverNetwork(context, dirs, dialTls);
   const join = () => joinOverNetwork(context, dir, dialTls, listenerTls, pki);
   const identity = await loadIdentity(disk, dir, bootstrapConfigOf(config), fetch, join);
   if (pki !== undefined) await recordTlsRequired(context, dir);
@@ -351,6 +387,33 @@ async function identify(context: MemberContext, { dir }: MemberDirs): Promise<Me
   if (pki !== undefined && (await fetchCaKeysAfterJoin(pki, identity))) await listenerTls?.reload();
   const fetchMembers = memberListFetcher(config, identity, fetch);
   return { identity, pki, dialTls, listenerTls, hasCrl: peerTls?.crlFile !== undefined, timeouts, fetchMembers };
+}
+
+/** Counts this run. After repeated crashes, verifies the store's file before LMDB opens it, and returns true. */
+async function checkAfterCrashes({ env, logger, parts }: MemberContext, { dir }: MemberDirs): Promise<boolean> {
+  const { disk, clock } = env;
+  const hasCrashed = hasCrashedRepeatedly(disk, dir);
+  if (hasCrashed) {
+    logger.log("warn", "this member has crashed repeatedly; verifying its store before it serves");
+    await env.checkStore?.(dir);
+    // A scrub that a supervisor interrupts is not repeated, or a member with a large store might never start.
+    forgetCrashes(disk, dir);
+  }
+  await countRun(disk, dir);
+  const timer = clock.setTimer(stableRunMs, () => forgetCrashes(disk, dir));
+  parts.add(() => {
+    timer.cancel();
+    forgetCrashes(disk, dir);
+  });
+  return hasCrashed;
+}
+
+/** A corrupt member that the others need for a quorum goes on to serve, with the CORRUPT alarm. */
+async function scrubBeforeServing({ env }: MemberContext, replica: Replica): Promise<void> {
+  const { scrubber, corruption } = replica.maintenance;
+  await scrubber.run();
+  // The barrier throws once the member has stopped.
+  for (replica.localBarrier(); corruption.isLeaving; replica.localBarrier()) await sleep(env.clock, 100);
 }
 
 /** Opens the storage engine and divides the memory budget. */
@@ -382,7 +445,8 @@ async function openCore(
   for (const name of ["etcd_server_has_leader", "etcd_server_is_leader"]) metrics.gauge(name).set(0);
   const hasLeader = createDeferred<void>();
   const supported = acceptedFeatureVersions(config);
-  const versions = new PeerVersions({ supported, current: () => core.replica.machine.featureVersion, onFailed });
+  const current = (): number => core.replica.machine.featureVersion;
+  const versions = new PeerVersions({ supported, current, build, onFailed });
   const core: MemberCore<PeerTransport> = await openMemberCore({
     config,
     forceNewCluster: config.forceNewCluster,
@@ -470,7 +534,7 @@ async function prepareData(
 /** Opens the peer ports, which serve Raft, joining and enrollment. Returns automatic membership, not yet started. */
 async function listenForPeers(
   context: MemberContext,
-  { credentials, core }: OpenedMember,
+  { credentials, storage, core }: OpenedMember,
   connections: ConnectionLimits,
 ): Promise<Membership> {
   const { env, config, logger, metrics, parts } = context;
@@ -482,7 +546,7 @@ async function listenForPeers(
     historyId: machine.historyId,
     authority: pki?.tokenAuthority(),
   });
-  const membership = openMembership(context, core, identity.clusterId, tokenScope, pki);
+  const membership = openMembership(context, core, storage.dirs, identity.clusterId, tokenScope, pki);
   if (credentials.hasCrl) listenerTls?.onChange(() => transport.reconnect());
   const listener = new PeerListener({
     clusterId: identity.clusterId,
@@ -527,6 +591,7 @@ async function openServices(
     dir: dirs.spoolDir,
     clock,
     logger: logger.child("backup/snapshots"),
+    onCorruption: (error) => replica.maintenance.corruption.report(error),
   });
   parts.add(() => snapshots.close());
   const auth = await openAuth(config, replica, clock);

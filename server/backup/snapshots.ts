@@ -28,6 +28,8 @@ export interface SnapshotsOptions {
   readonly dir: string;
   readonly clock: Clock;
   readonly logger: Logger;
+  /** Called if a snapshot fails because the store is corrupt. */
+  readonly onCorruption?: (error: Error) => void;
   /** Maximum number of concurrent snapshots. Each uses a thread and up to its own size in disk space. Default: 4. */
   readonly maxConcurrent?: number;
 }
@@ -168,7 +170,9 @@ export class Snapshots {
     if (!(error instanceof ExportError || error instanceof StorageError)) return error;
     if (error.code === "gone") return new ReplicaError(this.#isClosed ? "stopped" : "timed-out", error.message);
     this.#options.logger.log("error", "failed to create snapshot", { error: error.message });
-    return error.code === "corrupt" ? new StateError("corrupt", error.message) : error;
+    if (error.code !== "corrupt") return error;
+    this.#options.onCorruption?.(error);
+    return new StateError("corrupt", error.message);
   }
 
   /** Aborts all snapshots in progress. */

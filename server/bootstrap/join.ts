@@ -2,7 +2,12 @@
 // new ID. A member that has any sign of an existing cluster never bootstraps; it waits until it can join.
 import { join } from "node:path";
 import type { MemberConfig } from "../config.ts";
-import type { JoinRequest, NewMemberRequest, NewMemberResponse } from "../core/replica/membership/join-protocol.ts";
+import type {
+  JoinRequest,
+  NewMemberRequest,
+  NewMemberResponse,
+  RepairRequest,
+} from "../core/replica/membership/join-protocol.ts";
 import type { Member } from "../core/state/cluster/member-codec.ts";
 import { memberIdOf } from "../core/state/cluster/member-id.ts";
 import { acceptedFeatureVersions } from "../core/state/feature-version.ts";
@@ -14,7 +19,7 @@ import type { Logger } from "../lib/logger.ts";
 import { sleep } from "../lib/sleep.ts";
 import { hasDirectoryId } from "../peers/known-directories.ts";
 import type { FormerCluster } from "./former-cluster.ts";
-import { type RejoinFile, readRejoinFile } from "./rejoin-file.ts";
+import { findRejoinRecord, type RejoinFile } from "./rejoin-file.ts";
 
 export type JoinConfig = Pick<
   MemberConfig,
@@ -51,6 +56,8 @@ export interface JoinOptions {
   readonly signal: AbortSignal;
 }
 
+export type JoinerOptions = Omit<JoinOptions, "rejoinFile" | "fetchMembers" | "listen">;
+
 const retryMs = 500;
 /** Looking for an obstacle may list an S3 bucket. */
 const obstacleRetryMs = 5000;
@@ -66,8 +73,8 @@ const pendingFileName = "join.json";
  */
 export async function joinIfNeeded(options: JoinOptions): Promise<JoinedCluster | undefined> {
   const { config, rejoinFile, disk, dir } = options;
-  const stored = rejoinFile && readRejoinFile(rejoinFile);
-  const record = stored ? { ...stored, remedy: `delete ${rejoinFile.path}` } : await options.findFormerCluster?.();
+  const stored = findRejoinRecord(disk, dir, rejoinFile);
+  const record = stored ? { ...stored, remedy: `delete ${stored.path}` } : await options.findFormerCluster?.();
   const { name, initialCluster, initialClusterState, initialSnapshot } = config;
   if (config.join === undefined && record === undefined) {
     const obstacle = initialClusterState === "new" ? await options.findBootstrapObstacle?.() : undefined;
@@ -126,14 +133,14 @@ interface Confirmations {
   readonly isLate: boolean;
 }
 
-class Joiner {
-  readonly #options: JoinOptions;
+export class Joiner {
+  readonly #options: JoinerOptions;
   readonly #record: FormerCluster | undefined;
   /** The peer URLs to contact, in order. */
   readonly #urls: readonly string[];
   #logged = { reason: "", atMs: 0 };
 
-  constructor(options: JoinOptions, record: FormerCluster | undefined) {
+  constructor(options: JoinerOptions, record: FormerCluster | undefined) {
     const { config } = options;
     this.#options = options;
     this.#record = record;
@@ -184,18 +191,10 @@ class Joiner {
 
   /** With `mayRestore`, resolves to undefined if the data of the last old member is discarded during the wait. */
   async join({ mayRestore = false } = {}): Promise<JoinedCluster | undefined> {
-    const { config, logger } = this.#options;
+    const { logger } = this.#options;
     let memberId = this.#readPendingId() ?? (await this.#createPendingId());
     for (;;) {
-      const response = await this.#sendToLeader({
-        kind: "join",
-        memberId,
-        peerUrls: [...config.initialAdvertisePeerUrls].sort(),
-        clusterId: BigInt(`0x${this.#record?.clusterId ?? 0}`),
-        maxFeatureVersion: acceptedFeatureVersions(config).max,
-        token: config.join?.token,
-        credential: this.#record?.credential,
-      });
+      const response = await this.#sendToLeader(this.#requestOf(memberId));
       if (response.kind === "joined") {
         logger.log("info", "joined the cluster as a learner", { "local-member-id": memberId.toString(16) });
         return { ...response, memberId };
@@ -208,8 +207,32 @@ class Joiner {
     }
   }
 
+  /** Waits until the leader grants the repair of the member in the record. Resolves to the reason if it never will. */
+  async requestRepair(freeBytes: () => number): Promise<string | undefined> {
+    const request = this.#requestOf(BigInt(`0x${this.#record?.memberId}`));
+    for (;;) {
+      const response = await this.#sendToLeader({ ...request, kind: "repair", freeBytes: freeBytes() });
+      if (response.kind === "granted") return undefined;
+      if (response.kind !== "wait") return "reason" in response ? response.reason : "it was removed from the cluster";
+      await this.#wait(response.reason, retryMs, "waiting to repair this corrupt member", this.#record?.remedy);
+    }
+  }
+
+  #requestOf(memberId: bigint): JoinRequest {
+    const { config } = this.#options;
+    return {
+      kind: "join",
+      memberId,
+      peerUrls: [...config.initialAdvertisePeerUrls].sort(),
+      clusterId: BigInt(`0x${this.#record?.clusterId ?? 0}`),
+      maxFeatureVersion: acceptedFeatureVersions(config).max,
+      token: config.join?.token,
+      credential: this.#record?.credential,
+    };
+  }
+
   /** Tries each URL, following one redirect. If no response is final, the result lists the reasons for waiting. */
-  async #sendToLeader(request: JoinRequest): Promise<NewMemberResponse> {
+  async #sendToLeader(request: JoinRequest | RepairRequest): Promise<NewMemberResponse> {
     const reasons = new Map<string, string>();
     for (let url of this.#urls) {
       if (reasons.has(url)) continue;
@@ -235,14 +258,16 @@ class Joiner {
     }));
   }
 
-  async #wait(reason: string, delayMs = retryMs): Promise<void> {
+  async #wait(
+    reason: string,
+    delayMs = retryMs,
+    message = "waiting to join the cluster",
+    advice = this.#record && adviceFor(this.#record),
+  ): Promise<void> {
     const { clock, logger, signal } = this.#options;
     if (reason !== this.#logged.reason || clock.nowMs() - this.#logged.atMs >= reminderMs) {
       this.#logged = { reason, atMs: clock.nowMs() };
-      logger.log("warn", "waiting to join the cluster", {
-        reason,
-        ...(this.#record && { advice: adviceFor(this.#record) }),
-      });
+      logger.log("warn", message, { reason, ...(advice !== undefined && { advice }) });
     }
     await sleep(clock, delayMs, signal);
     signal.throwIfAborted();

@@ -1,7 +1,9 @@
 // The rejoin file outlives a member's data directory. It tells a wiped member that its cluster exists and where, and
-// holds the credential with which it may replace its former self.
-import { basename, dirname } from "node:path";
+// holds the credential with which it may replace its former self. A copy inside the data directory does the same for
+// a repair, also in clusters that have never used `--join`.
+import { basename, dirname, join } from "node:path";
 import { credentialSetting, putSetting, sizeSetting } from "../core/replica/membership/records.ts";
+import { minRepairVoters } from "../core/replica/membership/repair-handler.ts";
 import type { Replica } from "../core/replica/replica.ts";
 import { credentialDigest } from "../core/state/cluster/member-id.ts";
 import { requiredFeatureVersions } from "../core/state/feature-version.ts";
@@ -49,8 +51,33 @@ export function readRejoinFile({ disk, path, isDefault }: RejoinFile): RejoinRec
   }
 }
 
+/** The copy in the member directory. It exists only while the cluster is large enough for a repair. */
+export const localRejoinFile = (disk: Disk, dir: string): RejoinFile => ({
+  disk,
+  path: join(dir, "rejoin.json"),
+  isDefault: false,
+});
+
+/**
+ * Reads the copy in the member directory, or else `file`.
+ *
+ * @throws StartError
+ */
+export function findRejoinRecord(
+  disk: Disk,
+  dir: string,
+  file: RejoinFile | undefined,
+): (RejoinRecord & Pick<RejoinFile, "path">) | undefined {
+  for (const each of [localRejoinFile(disk, dir), file]) {
+    const record = each && readRejoinFile(each);
+    if (record !== undefined && each !== undefined) return { ...record, path: each.path };
+  }
+  return undefined;
+}
+
 export interface RejoinFileWriterOptions {
-  readonly file: RejoinFile;
+  readonly file: RejoinFile | undefined;
+  readonly localFile: RejoinFile;
   readonly replica: Replica;
   readonly clusterId: bigint;
   /** Whether this member was started with `--join`. */
@@ -63,39 +90,54 @@ export interface RejoinFileWriterOptions {
 export class RejoinFileWriter {
   readonly #options: RejoinFileWriterOptions;
   #record: RejoinRecord | undefined;
+  /** What each existing file contains. */
+  readonly #written = new Map<RejoinFile | undefined, string>();
   #writing: Promise<unknown> = Promise.resolve();
 
   constructor(options: RejoinFileWriterOptions) {
     this.#options = options;
-    try {
-      this.#record = readRejoinFile(options.file);
-    } catch (error) {
-      // The data directory is intact, so an unreadable file is replaced.
-      if (!(error instanceof StartError)) throw error;
+    for (const file of [options.file, options.localFile]) {
+      try {
+        const record = file && readRejoinFile(file);
+        if (record !== undefined) this.#written.set(file, JSON.stringify(record));
+        this.#record = record ?? this.#record;
+      } catch (error) {
+        // The member's data is intact, so an unreadable file is replaced.
+        if (!(error instanceof StartError)) throw error;
+      }
     }
   }
 
   /**
-   * Updates the file, then registers its credential with the cluster.
+   * Updates each file, then registers its credential with the cluster.
    *
    * @throws ReplicaError, StateError, or the file system's error
    */
   async update(): Promise<void> {
-    const { replica, file, hasJoinFlag } = this.#options;
-    const { members, settings, featureVersion } = replica.machine;
+    const { replica, file, localFile, hasJoinFlag } = this.#options;
+    const { members, settings } = replica.machine;
+    const size = members.list().length;
+    if (size >= minRepairVoters) await this.#register(localFile);
+    else if (this.#written.delete(localFile)) localFile.disk.remove(localFile.path);
+    if (file === undefined || size < 2) return;
+    const isUsed = !file.isDefault || hasJoinFlag || this.#written.has(file) || settings.get(sizeSetting) !== undefined;
+    if (isUsed) await this.#register(file);
+  }
+
+  async #register(file: RejoinFile): Promise<void> {
+    const { replica } = this.#options;
+    const { members, featureVersion } = replica.machine;
     const own = members.get(replica.memberId);
-    const isUsed =
-      !file.isDefault || hasJoinFlag || this.#record !== undefined || settings.get(sizeSetting) !== undefined;
-    if (!isUsed || own === undefined || members.list().length < 2) return;
-    const { credential } = await this.write([]);
+    if (own === undefined) return;
+    const { credential } = await this.write(file, []);
     if (featureVersion < requiredFeatureVersions.setting) return;
     await putSetting(replica, { name: credentialSetting(own.id), value: credentialDigest(credential, own.peerUrls) });
   }
 
   /** Durably records the other members and one that is about to be added. Writes only if the content changes. */
-  write(addedPeerUrls: readonly string[]): Promise<RejoinRecord> {
+  write(file: RejoinFile, addedPeerUrls: readonly string[]): Promise<RejoinRecord> {
     const writing = this.#writing.then(async () => {
-      const { replica, clusterId, file } = this.#options;
+      const { replica, clusterId } = this.#options;
       const others = replica.machine.members.list().filter(({ id }) => id !== replica.memberId);
       const record: RejoinRecord = {
         format: 1,
@@ -104,9 +146,10 @@ export class RejoinFileWriter {
         credential: this.#credential(),
         peerUrls: [...new Set([...others.flatMap(({ peerUrls }) => peerUrls), ...addedPeerUrls])].sort(),
       };
-      if (JSON.stringify(record) === JSON.stringify(this.#record)) return record;
+      if (JSON.stringify(record) === this.#written.get(file)) return record;
       await makeDirDurably(file.disk, dirname(file.path));
       await writeCheckedJson(file.disk, dirname(file.path), file.path, record);
+      this.#written.set(file, JSON.stringify(record));
       this.#record = record;
       return record;
     });

@@ -11,6 +11,29 @@ const fileName = "quarantine.json";
 interface QuarantineFile {
   /** The cause and the remedy, reported at every start. */
   readonly message: string;
+  /** The cause, if it is corruption, which the member can repair; see bootstrap/repair.ts. */
+  readonly corruption?: string;
+}
+
+export const quarantinePathOf = (dir: string): string => join(dir, fileName);
+export const isQuarantined = (disk: Disk, dir: string): boolean => disk.list(dir).includes(fileName);
+
+export const writeQuarantine = (disk: Disk, dir: string, content: QuarantineFile): Promise<void> =>
+  writeCheckedJson(disk, dir, quarantinePathOf(dir), content);
+
+/** Returns the corruption that the data directory is quarantined for, if any. */
+export function readCorruption(disk: Disk, dir: string): string | undefined {
+  return isQuarantined(disk, dir) ? readQuarantine(disk, dir).corruption : undefined;
+}
+
+function readQuarantine(disk: Disk, dir: string): QuarantineFile {
+  try {
+    return readCheckedJson(disk, quarantinePathOf(dir)) as QuarantineFile;
+  } catch (cause) {
+    return {
+      message: `failed to read the reason: ${(cause as Error).message}. To replace this member, ${replacementAdvice}.`,
+    };
+  }
 }
 
 /** Member `witness` was restarted with `--force-new-cluster`, which ended the history that this member belongs to. */
@@ -48,7 +71,7 @@ export function withQuarantine(
   return (cause) => {
     const message = quarantineMessageOf(cause);
     if (message === undefined) return onFailed(cause);
-    writeCheckedJson(disk, dir, join(dir, fileName), { message } satisfies QuarantineFile).then(
+    writeQuarantine(disk, dir, { message }).then(
       () => onFailed(new StartError(message, { cause })),
       (error: Error) => {
         const warning = `Do not restart it with this data: failed to write ${fileName}: ${error.message}`;
@@ -60,20 +83,14 @@ export function withQuarantine(
 
 /** @throws StartError if the data directory is quarantined. */
 export function checkNotQuarantined(disk: Disk, dir: string): void {
-  if (!disk.list(dir).includes(fileName)) return;
-  const path = join(dir, fileName);
-  let message: string;
-  try {
-    ({ message } = readCheckedJson(disk, path) as QuarantineFile);
-  } catch (cause) {
-    message = `failed to read the reason: ${(cause as Error).message}. To replace this member, ${replacementAdvice}.`;
-  }
-  throw new StartError(`the data directory is quarantined by ${path}: ${message}`);
+  if (!isQuarantined(disk, dir)) return;
+  const { message } = readQuarantine(disk, dir);
+  throw new StartError(`the data directory is quarantined by ${quarantinePathOf(dir)}: ${message}`);
 }
 
 /** Call only after `--force-new-cluster` is durable: the new cluster has no other history to conflict with. */
 export async function liftQuarantine(disk: Disk, dir: string): Promise<void> {
-  if (!disk.list(dir).includes(fileName)) return;
-  disk.remove(join(dir, fileName));
+  if (!isQuarantined(disk, dir)) return;
+  disk.remove(quarantinePathOf(dir));
   await disk.syncDir(dir);
 }

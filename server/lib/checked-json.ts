@@ -3,14 +3,24 @@
 import { crc32 } from "./crc32.ts";
 import type { Disk } from "./disk.ts";
 
-/** @throws Error if the file is not byte for byte what {@link writeCheckedJson} wrote. */
+/** A file is not what {@link writeCheckedJson} wrote. */
+export class CorruptFileError extends Error {
+  override readonly name = "CorruptFileError";
+}
+
+/** @throws CorruptFileError if the file is not byte for byte what {@link writeCheckedJson} wrote. */
 export function readCheckedJson(disk: Disk, path: string): object {
   const file = disk.open(path, "existing");
   const text = file.read(0, file.sizeBytes()).toString("utf8");
   void file.close();
-  const { checksum: _, ...content } = JSON.parse(text) as { readonly checksum?: string };
-  if (textOf(content) !== text) throw new Error("checksum mismatch");
-  return content;
+  try {
+    const { checksum: _, ...content } = JSON.parse(text) as { readonly checksum?: string };
+    if (textOf(content) === text) return content;
+  } catch (cause) {
+    // The parser's message quotes the text, which may contain a credential.
+    if (!(cause instanceof SyntaxError || cause instanceof TypeError)) throw cause;
+  }
+  throw new CorruptFileError("checksum mismatch");
 }
 
 /** Atomically replaces the file `path` in `dir`. Resolves after the file and the directory are fsynced. */

@@ -35,6 +35,8 @@ export interface Disk {
   /** Replaces `to` if it exists. Durable after {@link Disk.syncDir}. */
   rename(from: string, to: string): void;
   remove(path: string): void;
+  /** Removes a directory and its contents, without blocking. */
+  removeTree(path: string): Promise<void>;
   /** Fsyncs a directory, which makes file creations, renames and removals in it durable. */
   syncDir(path: string): Promise<void>;
   /** Returns the available space, in bytes, of the file system that contains `path`. */

@@ -8,15 +8,17 @@ import {
   type RegistrationOptions,
   waitForRegistration,
 } from "../bootstrap/register-data-dir.ts";
+import { recordCorruption } from "../bootstrap/repair.ts";
 import { bootstrapSnapshot } from "../core/raft/config.ts";
 import { emptyConfState, noEntryId, type SnapshotMeta } from "../core/raft/types.ts";
+import { isCorruption } from "../core/replica/maintenance/corruption-handler.ts";
 import { decodeConfState, encodeConfState } from "../core/replica/membership/conf-state-codec.ts";
 import type { ReplicaConfig, ReplicaOptions } from "../core/replica/options.ts";
 import { Replica } from "../core/replica/replica.ts";
 import type { ReceivedSnapshot } from "../core/replica/snapshot/snapshotter.ts";
 import type { PeerHandler, Transport } from "../core/replica/transport.ts";
 import { StateMachine, type StateMachineOptions } from "../core/state/state-machine.ts";
-import type { Backend, TableStore } from "../core/storage/backend.ts";
+import { type Backend, StorageError, type TableStore } from "../core/storage/backend.ts";
 import { BufferedBackend } from "../core/storage/buffered-backend.ts";
 import { SnapshotStore } from "../core/wal/snapshot-store.ts";
 import { Wal, type WalOptions } from "../core/wal/wal.ts";
@@ -133,7 +135,7 @@ export async function openMemberCore<T extends Transport>(options: MemberCoreOpt
     () => hub,
     clock,
     logger.child("services/watch-driver"),
-    (error) => replica.maintenance.reportCorruption(error),
+    (error) => replica.maintenance.corruption.report(error),
   );
   onOpened(() => watchDriver.close());
   const transport = options.createTransport(() => replica.peerHandler, peerVerifier);
@@ -160,7 +162,10 @@ export async function openMemberCore<T extends Transport>(options: MemberCoreOpt
     onRoleState: options.onRoleState,
     onRemoved: options.onRemoved,
     hasDivergedPeer: () => peerVerifier.hasDivergedPeer,
-    onFailed: withQuarantine({ disk, dir }, options.onFailed),
+    onFailed: withQuarantine({ disk, dir }, (error) => {
+      if (isCorruption(error)) void recordCorruption({ disk, dir }, error).then(options.onFailed);
+      else options.onFailed(error);
+    }),
     onStateReplaced: () => hub.onStateReplaced(),
     onEvents: (batch) => {
       options.onEvents(batch);
@@ -296,5 +301,6 @@ function checkWalMatchesStore(
     `the store has applied entry ${index} of term ${term}, but the WAL in ${walDir} contains ${wal.firstIndex()} to ` +
       `${wal.lastIndex()}: files are missing or were replaced. Restore the whole data directory from one backup, or ` +
       `replace the member: ${replacementAdvice}.`,
+    { cause: new StorageError("corrupt", "the store does not match the WAL") },
   );
 }

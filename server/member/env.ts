@@ -31,6 +31,12 @@ export interface Env {
    * @throws StorageError
    */
   openStore(dir: string, metrics: Metrics, logger: Logger): Promise<TableStore>;
+  /**
+   * Verifies the structure of the closed store under `dir`, if there is one.
+   *
+   * @throws StorageError `corrupt`
+   */
+  checkStore?(dir: string): Promise<void>;
   /** Removes superseded store generations. Called after the open store has been verified against the WAL. */
   removeObsoleteStores?(dir: string, logger: Logger): Promise<void>;
 }

@@ -1,10 +1,11 @@
 // Connects pki/managed-pki.ts to a member: its configuration, data directory and rejoin file.
 import { join } from "node:path";
 import { mayHaveFormerPeers, redialCycleMs } from "../bootstrap/former-cluster.ts";
-import { readRejoinFile } from "../bootstrap/rejoin-file.ts";
+import { findRejoinRecord } from "../bootstrap/rejoin-file.ts";
 import { MemberTable } from "../core/state/cluster/member-table.ts";
 import { BufferedBackend } from "../core/storage/buffered-backend.ts";
 import { type Identity, type InitialPeer, loadIdentity, replacementAdvice, StartError } from "../datadir/identity.ts";
+import { readCorruption } from "../datadir/quarantine.ts";
 import { type Disk, isNoSpaceError } from "../lib/disk.ts";
 import { hasDirectoryId, knownMemberIds } from "../peers/known-directories.ts";
 import { ManagedPki } from "../pki/managed-pki.ts";
@@ -35,10 +36,7 @@ export async function openManagedPki(context: MemberContext, memberDir: string):
     checksPeerAddresses: config.verifyPeerAddresses,
     electionTimeoutMs: config.electionTimeoutMs,
     formerPeersWaitMs: mayHaveFormerPeers(config) ? redialCycleMs(config.electionTimeoutMs) : undefined,
-    readRejoinRecord: () => {
-      const file = rejoinFileOf(env, config);
-      return file && readRejoinFile(file);
-    },
+    readRejoinRecord: () => findRejoinRecord(env.disk, memberDir, rejoinFileOf(env, config)),
     replacementAdvice,
     clock: env.clock,
     logger: logger.child("pki/managed-pki"),
@@ -106,6 +104,9 @@ async function readStoredMembers(
   memberDir: string,
 ): Promise<Pick<InitialPeer, "id" | "peerUrls">[]> {
   const { env, config, metrics, logger } = context;
+  // The identity or the store may be unreadable, and a member that is repaired has peers.
+  const record = readCorruption(env.disk, memberDir) && findRejoinRecord(env.disk, memberDir, undefined);
+  if (record) return record.peerUrls.map((url) => ({ id: 0n, peerUrls: [url] }));
   // Rejects a data directory of a newer version before its store is opened.
   const { initialPeers } = await loadIdentity(env.disk, memberDir, config, async () => undefined);
   // Decides the result already. A pod with shared CAs gets here at every start.

@@ -2,13 +2,15 @@
 // and the simulator both use it.
 import { bootstrapsSingleMember } from "../bootstrap/former-cluster.ts";
 import type { JoinConfig } from "../bootstrap/join.ts";
-import { type RejoinFile, RejoinFileWriter } from "../bootstrap/rejoin-file.ts";
+import { localRejoinFile, type RejoinFile, RejoinFileWriter } from "../bootstrap/rejoin-file.ts";
 import type { MemberConfig } from "../config.ts";
 import { ReplicaError } from "../core/replica/errors.ts";
 import { Autopilot } from "../core/replica/membership/autopilot.ts";
 import { JoinHandler, type JoinHandlerOptions } from "../core/replica/membership/join-handler.ts";
 import type { NewMemberRequest, NewMemberResponse } from "../core/replica/membership/join-protocol.ts";
+import { RepairHandler } from "../core/replica/membership/repair-handler.ts";
 import { StateError } from "../core/state/errors.ts";
+import { type DataDirs, removeSetAside } from "../datadir/set-aside.ts";
 import type { Clock } from "../lib/clock.ts";
 import type { Logger } from "../lib/logger.ts";
 import { sleep } from "../lib/sleep.ts";
@@ -19,6 +21,7 @@ export interface MembershipOptions
   readonly config: JoinConfig &
     Pick<MemberConfig, "maxLearners" | "heartbeatIntervalMs" | "electionTimeoutMs" | "autoRemoveAfterMs">;
   readonly core: MemberCore;
+  readonly dirs: DataDirs;
   readonly rejoinFile: RejoinFile | undefined;
   /** Returns an unpredictable 64-bit number. */
   readonly randomId: () => bigint;
@@ -39,6 +42,7 @@ export class Membership {
   readonly #intervalMs: number;
   #writer: RejoinFileWriter | undefined;
   #isStarted = false;
+  #isPromoted = false;
 
   constructor(options: MembershipOptions) {
     const { config, core, clusterId, hasTls, verifyToken, onTokenUsed, checkPeerUrls, clock, logger } = options;
@@ -56,8 +60,12 @@ export class Membership {
       logger,
       onFailed: options.onFailed,
     });
+    const storeBytes = (): number => core.backend.sizeBytes().inUse;
+    const { signal } = this.#closed;
+    const { randomId } = options;
     this.#handler = new JoinHandler({
       replica,
+      repairs: new RepairHandler({ replica, transport, maxLearners, storeBytes, randomId, clock, signal, logger }),
       autopilot: this.#autopilot,
       clusterId,
       maxLearners,
@@ -73,18 +81,18 @@ export class Membership {
 
   /** Call once the member has caught up with the cluster. */
   start(): void {
-    const { config, core, rejoinFile: file, clusterId, randomId, onFailed } = this.#options;
+    const { config, core, dirs, rejoinFile: file, clusterId, randomId, onFailed } = this.#options;
     this.#isStarted = true;
     this.#autopilot.start();
-    if (file === undefined) return;
+    const localFile = localRejoinFile(dirs.disk, dirs.dir);
     const hasJoinFlag = config.join !== undefined;
-    this.#writer = new RejoinFileWriter({ file, replica: core.replica, clusterId, hasJoinFlag, randomId });
+    this.#writer = new RejoinFileWriter({ file, localFile, replica: core.replica, clusterId, hasJoinFlag, randomId });
     this.#updateRejoinFile(this.#writer).catch(onFailed);
   }
 
   async handle(request: NewMemberRequest): Promise<NewMemberResponse> {
     const { replica, peerVerifier } = this.#options.core;
-    if (request.kind === "join") {
+    if (request.kind !== "bootstrap-check") {
       if (this.#isStarted || replica.roleState.role !== "leader") return this.#handler.handle(request);
       return { kind: "wait", reason: "the leader is starting" };
     }
@@ -99,7 +107,7 @@ export class Membership {
     const { config, rejoinFile } = this.#options;
     const isFounder = bootstrapsSingleMember(config);
     try {
-      if (isFounder) await this.#writer?.write(addedPeerUrls);
+      if (isFounder && rejoinFile !== undefined) await this.#writer?.write(rejoinFile, addedPeerUrls);
       return undefined;
     } catch (error) {
       if (!isFileError(error)) throw error;
@@ -112,6 +120,7 @@ export class Membership {
     const { signal } = this.#closed;
     while (!signal.aborted) {
       let delayMs = this.#intervalMs;
+      await this.#removeDataIfPromoted();
       try {
         await writer.update();
       } catch (error) {
@@ -123,6 +132,22 @@ export class Membership {
         } else throw error;
       }
       await sleep(clock, delayMs, signal);
+    }
+  }
+
+  async #removeDataIfPromoted(): Promise<void> {
+    const { core, dirs, logger } = this.#options;
+    const { machine, memberId } = core.replica;
+    if (this.#isPromoted || machine.members.get(memberId)?.isLearner !== false) return;
+    this.#isPromoted = true;
+    try {
+      if (await removeSetAside(dirs))
+        logger.log("info", "deleted the data that was set aside; this member votes again");
+    } catch (error) {
+      if (!isFileError(error)) throw error;
+      logger.log("warn", "failed to delete the data that was set aside; the next start will retry", {
+        error: error.message,
+      });
     }
   }
 

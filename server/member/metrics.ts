@@ -1,5 +1,6 @@
 // Member-level Prometheus metrics. Components register their own counters.
 import type { MemberConfig } from "../config.ts";
+import { repairsOf } from "../core/replica/membership/records.ts";
 import type { Replica } from "../core/replica/replica.ts";
 import { acceptedFeatureVersions, supportedFeatureVersions } from "../core/state/feature-version.ts";
 import type { Backend } from "../core/storage/backend.ts";
@@ -135,6 +136,8 @@ export function describeMember(
     metrics.gauge("etcd_mvcc_db_total_size_in_use_in_bytes").set(size.inUse);
     metrics.gauge("etcd_debugging_mvcc_current_revision").set(mvcc.currentRevision);
     metrics.gauge("etcd_debugging_mvcc_compact_revision").set(Math.max(0, mvcc.compactRevision));
+    for (const { name, atMs } of repairsOf(machine.settings))
+      metrics.gauge("quorate_member_repair_timestamp_seconds", { member: name }).set(atMs / 1000);
     const counts = hub.counts;
     metrics.gauge("etcd_debugging_mvcc_watch_stream_total").set(counts.streams);
     metrics.gauge("etcd_debugging_mvcc_watcher_total").set(counts.watchers);

@@ -51,6 +51,7 @@ export async function startScheduledBackups(
     dir: dirs.spoolDir,
     clock,
     logger,
+    onCorruption: (error) => replica.maintenance.corruption.report(error),
   });
   const ledger = new BackupLedger({
     randomId,

@@ -2,7 +2,13 @@
 
 import { join } from "node:path";
 import { checkRow } from "../core/state/row-checks.ts";
-import { fsyncCurrentGeneration, removeObsoleteGenerations, storeExists } from "../core/storage/generations.ts";
+import {
+  currentGeneration,
+  fsyncCurrentGeneration,
+  removeObsoleteGenerations,
+  storeExists,
+} from "../core/storage/generations.ts";
+import { checkStoreFile } from "../core/storage/lmdb-file-check.ts";
 import { LmdbStore } from "../core/storage/lmdb-store.ts";
 import { openDataDir, openWalDir } from "../datadir/data-dir.ts";
 import { lockDir } from "../datadir/dir-lock.ts";
@@ -45,6 +51,11 @@ export const systemEnv: Env = {
       await store.close();
       throw error;
     }
+  },
+  async checkStore(dir) {
+    const storeDir = join(dir, "store");
+    disk.makeDir(storeDir);
+    if (storeExists(storeDir)) await checkStoreFile(join(currentGeneration(storeDir), "data.mdb"), clock);
   },
   async removeObsoleteStores(dir, logger) {
     await removeObsoleteGenerations(join(dir, "store")).catch((error: unknown) => {

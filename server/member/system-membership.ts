@@ -1,11 +1,13 @@
 // Connects joining and automatic membership to real sockets, host names and tokens.
 
 import { randomBytes } from "node:crypto";
+import { hasForceFile } from "../bootstrap/force-new-cluster.ts";
 import { bootstrapsSingleMember, type FormerClusterOptions, findFormerCluster } from "../bootstrap/former-cluster.ts";
 import { shouldAdoptPeerUrls } from "../bootstrap/ignored-bootstrap-flags.ts";
 import { findEarlierBackups, RestoreRequired } from "../bootstrap/initial-snapshot.ts";
 import { joinIfNeeded } from "../bootstrap/join.ts";
 import type { RejoinFile } from "../bootstrap/rejoin-file.ts";
+import { repairIfNeeded } from "../bootstrap/repair.ts";
 import type { MemberConfig } from "../config.ts";
 import { ReplicaError } from "../core/replica/errors.ts";
 import type { NewMemberResponse } from "../core/replica/membership/join-protocol.ts";
@@ -34,7 +36,7 @@ import { addressOf } from "../transport/call-context.ts";
 import type { TlsContext } from "../transport/tls/tls-context.ts";
 import type { MemberContext } from "./context.ts";
 import type { MemberCore } from "./core.ts";
-import type { Env } from "./env.ts";
+import type { Env, MemberDirs } from "./env.ts";
 import { findClusterRecord, preventEmptyCluster } from "./kubernetes.ts";
 import { Membership } from "./membership.ts";
 
@@ -126,6 +128,29 @@ export async function joinOverNetwork(
   return joined;
 }
 
+/** See {@link repairIfNeeded}. An operator who forces a new cluster has chosen this member's data, whatever its state. */
+export async function repairOverNetwork(
+  { env: { clock, disk }, config, logger, parts }: MemberContext,
+  { dir, walDir }: MemberDirs,
+  tls: DialOptions["tls"],
+): Promise<void> {
+  if (config.forceNewCluster || hasForceFile(disk, dir)) return;
+  const stopped = new AbortController();
+  parts.add(() => stopped.abort());
+  const timeoutMs = peerTimeouts(config.electionTimeoutMs).requestMs;
+  await repairIfNeeded({
+    config,
+    disk,
+    dir,
+    walDir,
+    send: (url, request) => sendNewMemberRequest(url, request, { tls, clock, timeoutMs }),
+    randomId,
+    clock,
+    logger: logger.child("bootstrap/repair"),
+    signal: stopped.signal,
+  });
+}
+
 /**
  * Returns the flags from which a new member derives its IDs. A single member with shared CAs gets random ones, so that
  * {@link checkNoOtherCluster} can tell its cluster from an earlier one that was founded with the same flags.
@@ -207,6 +232,7 @@ export function peerUrlChecker(
 export function openMembership(
   context: MemberContext,
   core: MemberCore,
+  { dir, walDir }: MemberDirs,
   clusterId: bigint,
   tokenScope: () => TokenScope,
   pki: Pki,
@@ -218,6 +244,7 @@ export function openMembership(
   const membership = new Membership({
     config,
     core,
+    dirs: { disk: env.disk, dir, walDir },
     clusterId,
     rejoinFile: rejoinFileOf(env, config),
     hasTls: config.clientTls !== undefined || config.peerTls !== undefined,

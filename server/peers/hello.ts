@@ -160,11 +160,11 @@ export function unhex(value: unknown): bigint {
 }
 
 function versionsOf(value: unknown): VersionReport {
-  const { min, max, current } = Object(value) as VersionReport;
+  const { min, max, current, build } = Object(value) as VersionReport;
   if (![min, max, current].every((version) => Number.isSafeInteger(version) && version > 0)) {
     throw new PeerProtocolError("invalid handshake: malformed feature versions");
   }
-  return { min, max, current };
+  return { min, max, current, ...(typeof build === "string" && { build }) };
 }
 
 export function textsOf(value: unknown): readonly string[] {

@@ -32,17 +32,16 @@ export async function sendNewMemberRequest(
  * @throws PeerProtocolError
  */
 export function decodeNewMemberRequest(line: string): NewMemberRequest | undefined {
-  const { protocol, version, purpose, memberId, clusterId, peerUrls, maxFeatureVersion, token, credential } =
+  const { protocol, version, purpose, memberId, clusterId, peerUrls, maxFeatureVersion, token, credential, freeBytes } =
     parseObject(line);
   if (protocol !== protocolName || version !== protocolVersion) return undefined;
   if (purpose === "bootstrap-check") return { kind: purpose, memberId: unhex(memberId) };
-  if (purpose !== "join") return undefined;
+  if (purpose !== "join" && purpose !== "repair") return undefined;
   const urls = textsOf(peerUrls);
   const hasValidUrls = urls.length > 0 && urls.length <= maxPeerUrls && urls.every(isValidPeerUrl);
   if (unhex(memberId) === 0n || !hasValidUrls || typeof maxFeatureVersion !== "number")
     throw new PeerProtocolError("invalid join request: malformed member ID, peer URLs or feature version");
-  return {
-    kind: purpose,
+  const request = {
     memberId: unhex(memberId),
     clusterId: unhex(clusterId),
     peerUrls: [...urls].sort(),
@@ -50,6 +49,9 @@ export function decodeNewMemberRequest(line: string): NewMemberRequest | undefin
     token: typeof token === "string" ? token : undefined,
     credential: typeof credential === "string" ? credential : undefined,
   };
+  return purpose === "join"
+    ? { kind: purpose, ...request }
+    : { kind: purpose, ...request, freeBytes: Number(freeBytes) || 0 };
 }
 
 function decodeResponse(line: string): NewMemberResponse {
@@ -66,6 +68,7 @@ function decodeResponse(line: string): NewMemberResponse {
     // The listener rejected this member's certificate, which may be replaced without a restart.
     case "refused":
       return { kind: "wait", reason: String(reason) };
+    case "granted":
     case "id-unavailable":
       return { kind };
     case "id-unused":

@@ -176,6 +176,9 @@ const requestKinds: readonly Exclude<PeerRequest["kind"], "health">[] = [
   "snapshot-offer",
   "key-hash",
   "compaction-hash",
+  "outcome-hash",
+  "scrub",
+  "outvoted",
 ];
 
 /** A health probe is encoded as a snapshot offer from the invalid member ID 0. */
@@ -185,7 +188,10 @@ export function writeRequest(writer: ByteWriter, given: PeerRequest): void {
   const request = given.kind === "health" ? healthProbe : given;
   writer.byte(requestKinds.indexOf(request.kind));
   if ("revision" in request) writer.number(request.revision);
-  else writer.id(request.id);
+  else if (request.kind === "outcome-hash") {
+    writer.number(request.first);
+    writer.number(request.last);
+  } else writer.id(request.id);
 }
 
 export function readRequest(reader: ByteReader): PeerRequest {
@@ -195,6 +201,7 @@ export function readRequest(reader: ByteReader): PeerRequest {
     if (!Number.isSafeInteger(revision)) throw new PeerProtocolError(`invalid revision ${revision}`);
     return { kind, revision };
   }
+  if (kind === "outcome-hash") return { kind, first: reader.number(), last: reader.number() };
   // Lease IDs are signed, member IDs unsigned.
   const isLease = kind === "lease-renew" || kind === "lease-time-to-live";
   const id = isLease ? reader.signedId() : reader.id();
@@ -208,6 +215,7 @@ const responseKinds: readonly PeerResponse["kind"][] = [
   "failed",
   "key-hash",
   "key-hash-pending",
+  "outcome-hash",
 ];
 
 export function writeResponse(writer: ByteWriter, response: PeerResponse): void {
@@ -217,6 +225,7 @@ export function writeResponse(writer: ByteWriter, response: PeerResponse): void 
     writer.number(response.grantedTtlSeconds);
     writer.number(response.remainingSeconds);
   } else if (response.kind === "failed") writer.text(response.code);
+  else if (response.kind === "outcome-hash") writer.uint32(response.hash);
   else if (response.kind === "key-hash") {
     writer.uint32(response.hash);
     writer.number(response.revision);
@@ -242,6 +251,8 @@ export function readResponse(reader: ByteReader): PeerResponse {
         revision: reader.number(),
         compactRevision: reader.number() - 1,
       };
+    case "outcome-hash":
+      return { kind, hash: reader.uint32() };
     case "failed":
       return { kind, code: reader.text() };
   }

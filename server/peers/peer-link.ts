@@ -19,7 +19,7 @@ import type { HelloPurpose } from "./hello.ts";
 import { readResponse, writeMessage, writeRequest } from "./message-codec.ts";
 import { PeerConnection } from "./peer-connection.ts";
 import type { PeerVerifier } from "./peer-verifier.ts";
-import type { PeerVersions } from "./peer-versions.ts";
+import type { PeerVersions, VersionReport } from "./peer-versions.ts";
 import { sendSnapshot } from "./snapshot-stream.ts";
 import type { PeerTimeouts } from "./timeouts.ts";
 
@@ -64,7 +64,7 @@ interface Connected {
   readonly control: PeerConnection;
   readonly bulk: PeerConnection;
   readonly sinceMs: number;
-  readonly maxVersion: number;
+  readonly versions: VersionReport;
 }
 
 type LinkState = { readonly kind: "connecting" } | Connected | { readonly kind: "closed" };
@@ -117,9 +117,9 @@ export class PeerLink {
     return this.#state.kind === "connected" ? this.#context.clock.nowMs() - this.#state.sinceMs : undefined;
   }
 
-  /** The highest feature version that the connected peer supports; undefined without a connection. */
-  get maxFeatureVersion(): number | undefined {
-    return this.#state.kind === "connected" ? this.#state.maxVersion : undefined;
+  /** What the connected peer has reported in its handshake; undefined without a connection. */
+  get versions(): VersionReport | undefined {
+    return this.#state.kind === "connected" ? this.#state.versions : undefined;
   }
 
   /** The peer's wall clock minus this member's monotonic clock, as of the last pong; undefined before the first. */
@@ -343,7 +343,7 @@ export class PeerLink {
       }),
       bulk: new PeerConnection(bulk, shared),
       sinceMs: clock.nowMs(),
-      maxVersion: answer.versions.max,
+      versions: answer.versions,
     };
     this.#state = state;
     this.#isActive.set(1);

@@ -173,7 +173,7 @@ export class PeerListener {
       return;
     }
     if (request !== undefined && onNewMember !== undefined) {
-      const identified = request.kind === "join" ? { ...request, address: peerOf(socket), commonName } : request;
+      const identified = "peerUrls" in request ? { ...request, address: peerOf(socket), commonName } : request;
       endWith(socket, toLine(await onNewMember(identified)), clock);
       return;
     }

@@ -93,9 +93,15 @@ export class PeerTransport implements Transport {
     for (const link of this.#links.values()) link.reconnect(new Error("the peer TLS files were reloaded"));
   }
 
-  /** See {@link PeerLink.maxFeatureVersion}. */
+  buildOf(id: bigint): "same" | "other" | undefined {
+    const build = this.#links.get(id)?.versions?.build;
+    if (build === undefined) return undefined;
+    return build === this.#options.versions.own.build ? "same" : "other";
+  }
+
+  /** The highest feature version that a connected peer supports; undefined without a connection. */
   maxFeatureVersionOf(id: bigint): number | undefined {
-    return this.#links.get(id)?.maxFeatureVersion;
+    return this.#links.get(id)?.versions?.max;
   }
 
   async close(): Promise<void> {

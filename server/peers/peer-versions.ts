@@ -5,6 +5,8 @@ import { checkFeatureVersion, type FeatureVersionRange, initialFeatureVersion } 
 export interface VersionReport extends FeatureVersionRange {
   /** The cluster feature version that the member has applied. */
   readonly current: number;
+  /** Identifies the member's release and commit. Older members do not report it. */
+  readonly build?: string;
 }
 
 /** The report of a dialer that only asks for the member list, or of a rejection that has none. */
@@ -17,6 +19,7 @@ export const unversioned: VersionReport = {
 export interface PeerVersionsOptions {
   readonly supported: FeatureVersionRange;
   readonly current: () => number;
+  readonly build?: string;
   /** Called with a FeatureVersionError when the cluster has moved beyond `supported`. The member must stop. */
   readonly onFailed: (error: unknown) => void;
 }
@@ -29,7 +32,8 @@ export class PeerVersions {
   }
 
   get own(): VersionReport {
-    return { ...this.#options.supported, current: this.#options.current() };
+    const { supported, current, build } = this.#options;
+    return { ...supported, current: current(), ...(build !== undefined && { build }) };
   }
 
   /**

@@ -141,6 +141,19 @@ export class MemoryDisk implements Disk {
       // When replayed after a crash, earlier changes may be missing, so the file may have another name or none.
       if (names.get(from) === node) names.delete(from);
       names.set(to, node);
+      if (!node.isDirectory) return;
+      for (const [path, child] of [...names].filter(([each]) => each.startsWith(`${from}/`))) {
+        names.delete(path);
+        names.set(to + path.slice(from.length), child);
+      }
+    });
+  }
+
+  async removeTree(systemPath: string): Promise<void> {
+    const dir = normalize(systemPath);
+    this.#assertUp();
+    this.#change(dirname(dir), (names) => {
+      for (const path of [...names.keys()]) if (`${path}/`.startsWith(`${dir}/`)) names.delete(path);
     });
   }
 

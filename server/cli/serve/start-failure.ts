@@ -2,11 +2,12 @@
 
 import type { AddressInfo } from "node:net";
 import type { MemberConfig } from "../../config.ts";
+import { CorruptStoreError } from "../../core/replica/maintenance/corruption-handler.ts";
 import { CorruptRecordError } from "../../core/state/errors.ts";
 import { StorageError } from "../../core/storage/backend.ts";
 import { WalError } from "../../core/wal/wal-error.ts";
 import { DataDirLockedError } from "../../datadir/dir-lock.ts";
-import { StartError } from "../../datadir/identity.ts";
+import { replacementAdvice, StartError } from "../../datadir/identity.ts";
 import { InvariantError } from "../../lib/assert.ts";
 
 export interface StartFailure {
@@ -28,6 +29,8 @@ export function explainFailure(error: unknown, config: MemberConfig): StartFailu
     return { message, advice: "Stop that process, or choose another --data-dir.", isExpected: true };
   }
   if (error instanceof StartError) return { message, advice: adviceForSystem(error.cause, config), isExpected: true };
+  if (error instanceof CorruptStoreError)
+    return { message, advice: `To replace it, ${replacementAdvice}.`, isExpected: true };
   if (error instanceof CorruptRecordError)
     return { message: `the data in ${dataDir} is corrupt: ${message}`, advice: restore };
   if (error instanceof WalError || error instanceof StorageError) {

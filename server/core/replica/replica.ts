@@ -19,6 +19,7 @@ import { addsToStore } from "../state/guards.ts";
 import type { ProposalStamp } from "../state/mvcc/revision-log.ts";
 import type { ApplyOutcome } from "../state/outcome.ts";
 import type { StateMachine } from "../state/state-machine.ts";
+import { tableNames } from "../storage/tables.ts";
 import { ApplyLoop } from "./apply-loop.ts";
 import { ClusterClock } from "./cluster-clock.ts";
 import { DiskSpace } from "./disk-space.ts";
@@ -46,7 +47,7 @@ import { SimpleTokenTable } from "./simple-token-table.ts";
 import { SnapshotInstaller } from "./snapshot/snapshot-installer.ts";
 import { Snapshotter } from "./snapshot/snapshotter.ts";
 import { SpaceAlarm } from "./space-alarm.ts";
-import type { PeerHandler } from "./transport.ts";
+import { isLeaderRequest, type PeerHandler } from "./transport.ts";
 
 /** Ticks are finer than the heartbeat interval, which spreads out the randomized election timeouts. */
 const ticksPerHeartbeat = 10;
@@ -234,6 +235,7 @@ export class Replica {
       storeBytes: () => this.#storeInUseBytes,
       waitForCommandBoundary: () => this.#applyLoop.betweenCommands(),
       isPaused: () => this.#installer.isInstalling || !machine.isAtCommandBoundary,
+      openDump: () => this.snapshotter.openDump(tableNames),
       flush: () => this.#flusher.flush(),
       propose: (command, request) => this.propose(command, request, systemUser),
       proposeAlarm: this.#proposeAlarm,
@@ -260,6 +262,7 @@ export class Replica {
         this.#readyLoop.schedule();
       },
       onSeal: () => this.#onSeal(),
+      onCorruption: (error) => this.maintenance.corruption.report(error),
       onFailed: (error) => this.fail(error),
     });
   }
@@ -439,7 +442,9 @@ export class Replica {
       onRequest: async (request) => {
         if (request.kind === "health") return this.health.handleProbe();
         if (request.kind === "snapshot-offer") return this.snapshotter.handleOffer();
-        return "revision" in request ? this.maintenance.checks.handle(request) : this.leaderForwarder.handle(request);
+        return isLeaderRequest(request)
+          ? this.leaderForwarder.handle(request)
+          : this.maintenance.checks.handle(request);
       },
       openSnapshot: (message) => this.snapshotter.openIncoming(message),
       onSnapshot: (message, file) => {

@@ -17,6 +17,9 @@ export type LeaderRequest =
   | { readonly kind: "lease-time-to-live"; readonly id: bigint }
   | { readonly kind: "member-promote"; readonly id: bigint };
 
+export const isLeaderRequest = (request: PeerRequest): request is LeaderRequest =>
+  request.kind === "lease-renew" || request.kind === "lease-time-to-live" || request.kind === "member-promote";
+
 /** A request to another member. */
 export type PeerRequest =
   | LeaderRequest
@@ -27,7 +30,17 @@ export type PeerRequest =
   /** Requests the hash of all keys at a revision. The response is `key-hash-pending` until it has been computed. */
   | { readonly kind: "key-hash"; readonly revision: number }
   /** Requests the hash that the peer computed when it compacted to a revision. */
-  | { readonly kind: "compaction-hash"; readonly revision: number };
+  | { readonly kind: "compaction-hash"; readonly revision: number }
+  | CheckRequest;
+
+/** A request that only a peer with a known build understands; see {@link Transport.buildOf}. */
+export type CheckRequest =
+  /** Requests the hash of what the entries in [first, last] did. It is `key-hash-pending` until they are applied. */
+  | { readonly kind: "outcome-hash"; readonly first: number; readonly last: number }
+  /** Requests a scrub that begins after the first request with this `id`. It is `key-hash-pending` until it ends. */
+  | { readonly kind: "scrub"; readonly id: bigint }
+  /** Tells member `id` that a majority has other data. The response is `done` if it stops. */
+  | { readonly kind: "outvoted"; readonly id: bigint };
 
 export type PeerResponse =
   /** `ttlSeconds` is 0 if the lease does not exist. */
@@ -37,6 +50,7 @@ export type PeerResponse =
   | { readonly kind: "done" }
   | ({ readonly kind: "key-hash" } & KeyHash)
   | { readonly kind: "key-hash-pending" }
+  | { readonly kind: "outcome-hash"; readonly hash: number }
   /** The request failed. `code` is usually a ReplicaError or StateError code. */
   | { readonly kind: "failed"; readonly code: string };
 
@@ -67,6 +81,8 @@ export interface Transport {
   sendSnapshot(message: SnapshotMessage, snapshot: OutgoingSnapshot): Promise<void>;
   /** Returns the age of the connection to a peer, in milliseconds, or undefined if it is disconnected. */
   connectedMs(id: bigint): number | undefined;
+  /** Whether a peer runs the same build as this member. Undefined if it is disconnected or too old to report its build. */
+  buildOf?(id: bigint): "same" | "other" | undefined;
   /** For each peer that has reported its wall clock, returns that time minus this member's monotonic time. */
   wallClockOffsetsMs?(): readonly number[];
   /** Idempotent. */

@@ -41,6 +41,7 @@ import type { RevisionCause } from "./mvcc/revision-block.ts";
 import type { ProposalStamp, RevisionLog } from "./mvcc/revision-log.ts";
 import type { WriteTxn } from "./mvcc/write-txn.ts";
 import type { ApplyOutcome, CommandResult, TxnResult } from "./outcome.ts";
+import { OutcomeHashes } from "./outcome-hashes.ts";
 import { dependsOnUsage } from "./quota/quota-check.ts";
 import { QuotaTable } from "./quota/quota-table.ts";
 import { RangeRead, type RangeReadOptions } from "./range-read.ts";
@@ -118,6 +119,7 @@ export class StateMachine {
   readonly settings: SettingsTable;
   readonly quotas: QuotaTable;
   readonly auth: AuthStore;
+  readonly outcomes = new OutcomeHashes();
   readonly options: StateMachineOptions;
   /** The work budget of the command that is being applied. */
   readonly budget = new WorkBudget();
@@ -314,6 +316,7 @@ export class StateMachine {
     }
     if (isDeleting || effect.events !== undefined)
       this.revisionLog.append(this.mvcc.currentRevision, entry.cause, entry.principal ?? "", entry.stamp);
+    this.outcomes.add(entry.index, isDeleting ? undefined : effect);
     this.#running = undefined;
     this.#appliedIndex = entry.index;
     this.#appliedTerm = entry.term;
@@ -347,7 +350,9 @@ export class StateMachine {
   stepDeletion(stepRows = this.options.stepRows): ApplyOutcome | undefined {
     assert(this.#deletion !== undefined, "stepDeletion called without an incremental delete in progress");
     const outcome = this.#stepOf(this.#deletion.steps, this.deletionBudget, stepRows);
-    if (outcome !== undefined) this.#deletion = undefined;
+    if (outcome === undefined) return undefined;
+    this.#deletion = undefined;
+    this.outcomes.endDeletion(outcome);
     return outcome;
   }
 

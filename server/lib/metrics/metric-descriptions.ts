@@ -193,6 +193,11 @@ export const descriptions: { readonly [name: string]: Description } = {
     help: "1 for each member of the cluster, including this one, and 0 after its removal.",
     labels: ["Local", "Remote"],
   },
+  quorate_member_repair_timestamp_seconds: {
+    kind: "gauge",
+    help: "Unix time at which the cluster last granted the repair of a corrupt member, by the member's name.",
+    labels: ["member"],
+  },
   quorate_member_moved: {
     kind: "gauge",
     help: "1 while this member, or a peer that it cannot connect to, seems to run at other peer URLs than the registered ones.",

@@ -19,6 +19,7 @@ import {
   statSync,
   write,
 } from "node:fs";
+import { rm } from "node:fs/promises";
 import { dirname } from "node:path";
 import { promisify } from "node:util";
 import type { Disk, DiskFile } from "../disk.ts";
@@ -213,6 +214,7 @@ export const createSystemDisk = (platform: NodeJS.Platform): Disk => ({
   remove(path) {
     rmSync(path, { force: true });
   },
+  removeTree: (path) => rm(path, { recursive: true, force: true }),
   async syncDir(path) {
     // Windows flushes only a handle with write access, which other systems do not grant for a directory.
     const descriptor = await openDescriptor(path, platform === "win32" ? "r+" : "r");

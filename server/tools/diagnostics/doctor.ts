@@ -18,6 +18,7 @@ import {
   checkBackupLocation,
   checkBackups,
   checkCorruption,
+  checkRepairs,
   checkSpace,
   checkStorageHealth,
 } from "./doctor/storage.ts";
@@ -39,6 +40,7 @@ const checks: readonly ((context: CheckContext) => readonly Finding[])[] = [
   checkFeatureVersion,
   checkStorageHealth,
   checkCorruption,
+  checkRepairs,
   checkSpace,
   checkPrefixQuotas,
   checkUserShares,

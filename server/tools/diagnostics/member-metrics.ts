@@ -44,6 +44,8 @@ export interface MemberMetrics {
   readonly peers: { readonly known: readonly string[]; readonly active: readonly string[] } | undefined;
   /** Members that seem to run at other peer URLs than the registered ones. The URLs are comma-separated. */
   readonly moves: readonly { readonly id: string; readonly peerUrls: string }[];
+  /** The latest automatic repair of each member, by its name. */
+  readonly repairs?: readonly { readonly name: string; readonly atMs: number }[];
   /** The data volume and the WAL volume. Empty for etcd. */
   readonly volumes: readonly { readonly freeBytes: number; readonly totalBytes: number }[];
   readonly isDiskFull: boolean;
@@ -168,6 +170,10 @@ export function readMemberMetrics(page: string, readAtMs: number): MemberMetrics
     moves: (samples.get("quorate_member_moved") ?? [])
       .filter(({ value }) => value > 0)
       .map(({ labels }) => ({ id: labelOf(labels, "server_id") ?? "", peerUrls: labelOf(labels, "peer_urls") ?? "" })),
+    repairs: (samples.get("quorate_member_repair_timestamp_seconds") ?? []).map(({ labels, value }) => ({
+      name: labelOf(labels, "member") ?? "",
+      atMs: value * 1000,
+    })),
     volumes: ["quorate_disk", "quorate_wal_disk"].flatMap((volume) => {
       const [freeBytes, totalBytes] = [total(`${volume}_free_bytes`), total(`${volume}_total_bytes`)];
       return freeBytes === undefined || !totalBytes ? [] : [{ freeBytes, totalBytes }];

@@ -6,6 +6,7 @@ import { peersMutants } from "./peers.ts";
 import { pkiMutants, renewalMutants, renewalStorageMutants, revocationMutants } from "./pki.ts";
 import { raftMutants } from "./raft.ts";
 import { recipeMutants } from "./recipes.ts";
+import { repairMutants } from "./repair.ts";
 import { replicaMutants } from "./replica.ts";
 import { bootstrapMutants, forceMutants, restoreMutants } from "./restore.ts";
 import { servicesMutants } from "./services.ts";
@@ -25,6 +26,7 @@ export const allMutants: readonly Mutant[] = [
   ...recipeMutants,
   ...renewalMutants,
   ...renewalStorageMutants,
+  ...repairMutants,
   ...replicaMutants,
   ...restoreMutants,
   ...revocationMutants,

@@ -24,7 +24,7 @@ export const membershipMutants: readonly Mutant[] = [
     name: "join/founder-unprotected",
     description: "The founder adds a member before its rejoin file is durable.",
     file: "server/member/membership.ts",
-    line: "if (isFounder)",
+    line: "if (isFounder && rejoinFile !== undefined)",
     broken: "if (false)",
   },
   {

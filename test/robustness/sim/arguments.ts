@@ -8,7 +8,7 @@ import type { RunOptions } from "./simulation.ts";
 const usage = `usage: npm run sim -- --seeds N [--seed S] [--workers W]
 Runs seeds S to S + N - 1 of each scenario and prints a summary.
   --scenario NAME   only "cluster", "recipes", or one workload of the recipes, such as "queue"
-  --favourite KIND  makes one kind of fault frequent in the cluster; "join" runs the join scenario
+  --favourite KIND  makes one kind of fault frequent in the cluster; "join" and "repair" run those scenarios
   --verbose         runs one seed in this thread and prints its trace
   --mutation NAME   applies a mutant
   --mutants         counts the seeds needed to kill each mutant, or with "--only A,B" those whose name contains A or B

@@ -56,6 +56,18 @@ test("members join, are promoted and are replaced despite crashes", async () => 
     assert((total.probes.get(probe) ?? 0) > 0, `${probe} was never seen`);
 });
 
+test("corrupt members are repaired, and no repair destroys data", async () => {
+  const total = new TotalCounts();
+  const isCovered = (): boolean => total.probes.has("member repaired");
+  for (let seed = 1; seed <= iterations(2, 100) || (seed <= 20 && !isCovered()); seed++) {
+    const { failure, counts } = await runSeed(seed, { favourite: "repair" });
+    const command = `npm run sim -- --seeds 1 --seed ${seed} --favourite repair --verbose`;
+    assert.equal(failure, undefined, `seed ${seed}: ${failure}; again: ${command}`);
+    total.add(counts);
+  }
+  assert(isCovered(), "no member was repaired");
+});
+
 test("a run is determined by its seed", async () => {
   const [first, second, other] = [await runSeed(7), await runSeed(7), await runSeed(8)];
   assert.deepEqual(first.counts, second.counts);

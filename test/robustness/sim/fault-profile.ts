@@ -45,8 +45,8 @@ export const faultKinds = [
 ] as const;
 export type FaultKind = (typeof faultKinds)[number];
 
-/** A kind of fault to make frequent, or `join` for the scenario in join-scenario.ts. */
-export const favourites = [...faultKinds, "join"] as const;
+/** A kind of fault to make frequent, or `join` or `repair` for the scenarios in join-scenario.ts. */
+export const favourites = [...faultKinds, "join", "repair"] as const;
 export type Favourite = (typeof favourites)[number];
 
 export interface FaultProfile {
@@ -139,7 +139,7 @@ const usualWeights: { readonly [K in FaultKind]: number } = {
 
 /** @param favourite The kind of fault to make frequent. Default: random. */
 export function drawFaultProfile(random: Random, favourite?: Favourite): FaultProfile {
-  if (favourite === "join") return forJoinScenario(drawFaultProfile(random));
+  if (favourite === "join" || favourite === "repair") return forJoinScenario(drawFaultProfile(random));
   const [heartbeatIntervalMs, electionTimeoutMs] = oneOf(random, [
     [100, 1000],
     [100, 1000],

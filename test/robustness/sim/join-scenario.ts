@@ -6,6 +6,7 @@ import {
   credentialPrefix,
   credentialSetting,
   joinerSetting,
+  repairsSetting,
   sizeSetting,
 } from "../../../server/core/replica/membership/records.ts";
 import { credentialDigest } from "../../../server/core/state/cluster/member-id.ts";
@@ -15,10 +16,13 @@ import type { LogFields } from "../../../server/lib/logger.ts";
 import type { Random } from "../../../server/lib/random.ts";
 import type { MemberCore } from "../../../server/member/core.ts";
 import type { JoinStep } from "./probes.ts";
+import { RepairFaults } from "./repair-faults.ts";
 import { SimHost, type SimHostOptions } from "./sim-host.ts";
 import { leaderOf, pick, type World } from "./world.ts";
 
 export interface JoinScenarioOptions extends Pick<SimHostOptions, "world" | "random" | "addMember" | "fail"> {
+  /** Whether members are corrupted instead of wiped; see repair-faults.ts. */
+  readonly isRepairing: boolean;
   readonly log: (line: string) => void;
 }
 
@@ -31,6 +35,7 @@ function stepOf(command: Command): JoinStep | undefined {
   if (command.kind === "member-remove") return "remove a member";
   if (command.kind !== "setting") return undefined;
   if (command.value === undefined) return "delete a record";
+  if (command.name === repairsSetting) return "record the grant";
   if (command.name === sizeSetting) return "raise the size";
   return command.name.startsWith(credentialPrefix) ? "record a credential" : "record the joiner";
 }
@@ -50,6 +55,7 @@ export class JoinScenario {
   readonly #autoRemoveAfterMs: number;
   readonly #crashChance: number;
   readonly #size: number;
+  readonly #repairs: RepairFaults | undefined;
 
   constructor(options: JoinScenarioOptions) {
     const { world, random } = options;
@@ -58,9 +64,10 @@ export class JoinScenario {
     this.#random = random;
     this.#isStatic = random.below(3) === 0;
     this.#isSecured = world.profile.hasAccounts || random.below(2) === 0;
-    this.#autoRemoveAfterMs = random.below(2) * 5 * world.profile.electionTimeoutMs;
+    this.#autoRemoveAfterMs = options.isRepairing ? 0 : random.below(2) * 5 * world.profile.electionTimeoutMs;
     this.#crashChance = pick(random, [0.03, 0.1, 0.25]);
-    this.#size = pick(random, [3, 3, 4, 5]);
+    this.#size = pick(random, options.isRepairing ? [2, 3, 3, 3, 4, 5, 5] : [3, 3, 4, 5]);
+    if (options.isRepairing) this.#repairs = new RepairFaults(world, random.fork("repair"), this.#hosts, options.fail);
   }
 
   /** Starts the initial members. */
@@ -100,6 +107,8 @@ export class JoinScenario {
       verifyToken: (token) => (this.#tokens.has(token) ? undefined : "the token was revoked"),
       hostAt: (url) => this.#hosts.find((each) => each.url === url),
       onStep: (at, step) => this.#onStep(at, step),
+      wasDamaged: (member) => this.#repairs?.wasDamaged(member) === true,
+      onSetAside: (at) => this.#repairs?.onSetAside(at),
       onOpened: (at, core) => this.#observe(at, core),
       log: (at, _level, message, fields) => this.#onLog(at, message, fields),
     });
@@ -122,7 +131,9 @@ export class JoinScenario {
     while (isFaultPhase()) {
       if (this.#live().length < this.#size && random.below(3) === 0) this.#addHost();
       const host = pick(random, this.#live());
-      if (random.below(6) === 0 && this.#mayLose(host)) this.#lose(host);
+      if (this.#repairs === undefined && random.below(6) === 0 && this.#mayLose(host)) this.#lose(host);
+      const isComplete = this.#hosts.length >= this.#size;
+      if (this.#repairs && isComplete && random.below(20) === 0) this.#repairs.inject((each) => this.#mayLose(each));
       this.supervise();
       await scheduler.sleep(pollMs);
     }
@@ -177,6 +188,7 @@ export class JoinScenario {
 
   /** Does what is left to an operator, which never includes a membership command. */
   supervise(): void {
+    this.#repairs?.poll();
     const members = leaderOf(this.#world)?.core?.replica.machine.members;
     for (const host of this.#live()) {
       const { name } = host.config;
@@ -262,6 +274,7 @@ export class JoinScenario {
     const { note } = this.#world;
     this.#options.log(`${host.config.name}: ${message} ${JSON.stringify(fields ?? {})}`);
     const reason = String(fields?.["reason"]);
+    this.#repairs?.onLog(host, message, reason);
     if (reason.includes("another member is joining")) note("join waited for the learner limit");
     if (reason.includes("no leader")) note("join waited for a quorum");
     const machine = host.member?.core?.replica.machine;
@@ -289,7 +302,7 @@ export class JoinScenario {
     }
     if (machine.members.list().some(({ id }) => machine.settings.get(joinerSetting(id)) !== undefined))
       return "a member is still marked as joining";
-    return undefined;
+    return this.#repairs?.missing();
   }
 
   /** Checks on the healed cluster that forged requests and copies of a running member change nothing. */

@@ -4,7 +4,7 @@ import { ProgressBar } from "../../../server/cli/client/progress-bar.ts";
 import { mutate } from "../mutation/mutate.ts";
 import { parseSimArguments, type SimArguments } from "./arguments.ts";
 import { killMutants } from "./mutants.ts";
-import { joinProbes, probes, recipeProbes } from "./probes.ts";
+import { joinProbes, probes, recipeProbes, repairProbes } from "./probes.ts";
 import { recipeSimMutants, serverSimMutants } from "./sim-mutants.ts";
 import type { RunOptions } from "./simulation.ts";
 import { runSeeds, TotalCounts } from "./worker-pool.ts";
@@ -54,7 +54,7 @@ async function campaign(options: SimArguments, scenario: Scenario): Promise<bool
     },
   });
   bar.clear();
-  const ofCluster = favourite === "join" ? joinProbes : Object.keys(probes);
+  const ofCluster = favourite === "join" ? joinProbes : favourite === "repair" ? repairProbes : Object.keys(probes);
   const expected = scenario === "cluster" ? ofCluster : scenario === "recipes" ? recipeProbes : [];
   console.log(`scenario ${scenario}:`);
   print(total, expected, (Date.now() - startedMs) / 1000, failures);

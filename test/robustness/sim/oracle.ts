@@ -79,7 +79,7 @@ export class Oracle implements WatchTruth {
   #judgeAuthor({ index, command, author, outcome: { result } }: Applied): void {
     if (command === undefined) return;
     // As in etcd, an alarm rejects a command before it is authorized.
-    if (result.kind === "rejected" && result.error.code === "no-space") return;
+    if (result.kind === "rejected" && ["no-space", "corrupt"].includes(result.error.code)) return;
     const wasRefused = result.kind === "rejected" && /^(permission-denied|user-empty)$/.test(result.error.code);
     const isAllowed = this.#accounts.allows(command, author);
     if (isAllowed === wasRefused)

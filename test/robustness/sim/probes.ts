@@ -77,7 +77,21 @@ const joinSteps = [
   "promote the learner",
   "delete a record",
 ] as const;
-export type JoinStep = (typeof joinSteps)[number];
+/** The further steps of a repair. */
+const repairSteps = ["stop for corruption", "record the grant", "set the data aside"] as const;
+export type JoinStep = (typeof joinSteps)[number] | (typeof repairSteps)[number];
+
+/** The probes of the repair scenario. */
+export const repairProbes = [
+  ...repairSteps.map((step) => `crash at: ${step}` as const),
+  "member repaired",
+  "two members damaged",
+  "all members damaged",
+  "one of two voters damaged",
+  "repair waited for disk space",
+  "repair waited for another",
+  "operator lifted a quarantine",
+] as const;
 
 /** The probes of the join scenario. */
 export const joinProbes = [
@@ -112,7 +126,7 @@ export const recipeProbes = [
   ],
 ];
 
-export type Probe = keyof typeof probes | (typeof joinProbes)[number];
+export type Probe = keyof typeof probes | (typeof joinProbes)[number] | (typeof repairProbes)[number];
 
 /** How often each probe was hit. */
 export class ProbeCounts {

@@ -2,9 +2,13 @@
 // then runs a `SimMember` under the ID that it received, with the production join handler and autopilot.
 import { type JoinOptions, joinIfNeeded } from "../../../server/bootstrap/join.ts";
 import { type RejoinFile, type RejoinRecord, readRejoinFile } from "../../../server/bootstrap/rejoin-file.ts";
+import { repairIfNeeded } from "../../../server/bootstrap/repair.ts";
+import { isCorruption } from "../../../server/core/replica/maintenance/corruption-handler.ts";
 import type { NewMemberRequest, NewMemberResponse } from "../../../server/core/replica/membership/join-protocol.ts";
 import { supportedFeatureVersions } from "../../../server/core/state/feature-version.ts";
 import { type Identity, loadIdentity } from "../../../server/datadir/identity.ts";
+import { isQuarantined, quarantinePathOf } from "../../../server/datadir/quarantine.ts";
+import { resumeSetAside } from "../../../server/datadir/set-aside.ts";
 import type { Logger } from "../../../server/lib/logger.ts";
 import type { Random } from "../../../server/lib/random.ts";
 import { FeatureVersionMonitor } from "../../../server/member/feature-version-monitor.ts";
@@ -25,6 +29,9 @@ export interface SimHostOptions extends Pick<MembershipOptions, "hasTls" | "veri
   readonly addMember: (id: bigint, installed: NonNullable<SimMemberOptions["installed"]>) => SimMember;
   /** Called when a step begins, so that a crash can be scheduled during it. */
   readonly onStep: (host: SimHost, step: JoinStep) => void;
+  readonly wasDamaged: (member: SimMember) => boolean;
+  /** Called when a host has been granted its repair. */
+  readonly onSetAside: (host: SimHost) => void;
   readonly onOpened: (host: SimHost, core: Parameters<Extension>[0]["core"]) => void;
   readonly log: (host: SimHost, ...line: Parameters<Logger["log"]>) => void;
   readonly fail: (what: string, cause?: unknown) => void;
@@ -43,6 +50,8 @@ export class SimHost {
   hasServed = false;
   /** The machine is lost permanently. */
   isDead = false;
+  /** Its data volume has no space for a second store. */
+  isDiskSmall = false;
   /** The requests that its member is handling. */
   readonly requests = new Set<NewMemberRequest>();
   readonly #options: SimHostOptions;
@@ -53,6 +62,8 @@ export class SimHost {
   /** Holds the rejoin file. */
   #stateDisk: MemoryDisk;
   #hadIdentity = false;
+  /** The corrupt member, until its data is set aside. */
+  #quarantined: SimMember | undefined;
 
   constructor(config: HostConfig, options: SimHostOptions) {
     this.config = config;
@@ -73,8 +84,9 @@ export class SimHost {
     const { random, onStep } = this.#options;
     return {
       random,
-      schedule: (_operation, complete) => {
-        onStep(this, step);
+      schedule: (operation, complete) => {
+        if (operation.path.endsWith("/previous")) onStep(this, "set the data aside");
+        else onStep(this, step);
         (this.#process ?? this.member?.life?.process)?.input(random.next() * 5, complete);
       },
     };
@@ -93,7 +105,11 @@ export class SimHost {
       return;
     }
     const { world, random, fail } = this.#options;
-    const onUncaught = (error: unknown): void => fail(`${this.config.name} failed to join`, error);
+    const onUncaught = (error: unknown): void => {
+      // The repair was rejected, which leaves the data in place for an operator.
+      if (String(error).includes("failed to repair this member")) this.crash();
+      else fail(`${this.config.name} failed to join`, error);
+    };
     const process = new SimProcess({ scheduler: world.scheduler, rate: 1, startMs: 0, random, onUncaught });
     this.#process = process;
     this.#loadIdentity(process).then((identity) => this.#install(process, identity), onUncaught);
@@ -116,6 +132,41 @@ export class SimHost {
     this.#dataDisk = new MemoryDisk(this.#diskOptions("write the identity"));
   }
 
+  /** Hands the data directory of a member that has quarantined it to the repair code. */
+  #onMemberFailed(member: SimMember, error: unknown): boolean {
+    const { world, wasDamaged, onStep } = this.#options;
+    if (!wasDamaged(member) || !(isCorruption(error) || isQuarantined(member.disk, memberDir))) return false;
+    member.crash("kill");
+    onStep(this, "stop for corruption");
+    if (isQuarantined(member.disk, memberDir)) {
+      member.isHeldDown = true;
+      this.member = undefined;
+      this.#quarantined = member;
+      this.#dataDisk = member.disk.copy(this.#diskOptions("write the identity"));
+    }
+    world.scheduler.after(100, () => this.start());
+    return true;
+  }
+
+  /** Lets a corrupt member start as it is. Returns false if there is none, or if its data has been set aside. */
+  liftQuarantine(): boolean {
+    const member = this.#quarantined;
+    if (member === undefined || member.damagedAfter !== undefined) return false;
+    this.crash();
+    this.#quarantined = undefined;
+    this.member = member;
+    member.disk.remove(quarantinePathOf(memberDir));
+    member.isHeldDown = false;
+    return true;
+  }
+
+  #onGranted(): void {
+    if (this.#quarantined !== undefined) this.#quarantined.isGone = true;
+    this.#quarantined = undefined;
+    this.hasServed = false;
+    this.#options.onSetAside(this);
+  }
+
   async #loadIdentity(process: SimProcess): Promise<Identity> {
     const disk = this.#dataDisk;
     const options: JoinOptions = {
@@ -123,7 +174,12 @@ export class SimHost {
       disk,
       dir: memberDir,
       rejoinFile: this.#openRejoinFile(),
-      send: (url, request) => this.#send(process, url, request),
+      send: async (url, request) => {
+        const sent = request.kind === "repair" && this.isDiskSmall ? { ...request, freeBytes: 1000 } : request;
+        const response = await this.#send(process, url, sent);
+        if (response.kind === "granted") this.#onGranted();
+        return response;
+      },
       fetchMembers: async () => undefined,
       listen: async (respond) => {
         this.#responder = { process, respond: async (request) => respond(request) };
@@ -138,6 +194,8 @@ export class SimHost {
     };
     disk.makeDir(memberDir);
     await disk.syncDir("/");
+    await resumeSetAside(options);
+    await repairIfNeeded(options);
     const fetchCluster = async (): Promise<undefined> => undefined;
     return loadIdentity(disk, memberDir, this.config, fetchCluster, () => joinIfNeeded(options));
   }
@@ -152,7 +210,9 @@ export class SimHost {
     }
     this.#hadIdentity = true;
     const extend: Extension = (context) => this.#extend(context, identity);
-    this.member = this.#options.addMember(identity.memberId, { identity, disk: this.#dataDisk, extend });
+    const onFailed = (error: unknown): boolean => this.#onMemberFailed(member, error);
+    const member = this.#options.addMember(identity.memberId, { identity, disk: this.#dataDisk, extend, onFailed });
+    this.member = member;
   }
 
   /** Does for a member what server.ts does. */
@@ -163,6 +223,7 @@ export class SimHost {
       ...shared,
       config: this.config,
       core,
+      dirs: { disk: (this.member as SimMember).disk, dir: memberDir },
       clusterId,
       rejoinFile: this.#openRejoinFile(),
       checkPeerUrls: async () => undefined,

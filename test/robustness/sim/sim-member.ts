@@ -2,6 +2,7 @@
 // `openMemberCore` with a simulated clock, disk and transport.
 
 import { publish } from "../../../server/bootstrap/publish.ts";
+import { recordCorruption } from "../../../server/bootstrap/repair.ts";
 import type { Message } from "../../../server/core/raft/message.ts";
 import type { RoleState } from "../../../server/core/raft/types.ts";
 import { ReplicaError } from "../../../server/core/replica/errors.ts";
@@ -56,7 +57,13 @@ export interface SimMemberOptions {
   readonly peers: readonly InitialPeer[];
   /** For a member of the join scenario: its identity, which replaces the two lists, and the disk that stores it. */
   readonly installed?:
-    | { readonly identity: Identity; readonly disk: MemoryDisk; readonly extend: Extension }
+    | {
+        readonly identity: Identity;
+        readonly disk: MemoryDisk;
+        readonly extend: Extension;
+        /** Called with a fatal error. Returns true if it is explained by corruption, and the member was stopped. */
+        readonly onFailed: (error: unknown) => boolean;
+      }
     | undefined;
   /** The extension of a member that is not `installed`. */
   readonly extend?: Extension | undefined;
@@ -229,7 +236,12 @@ export class SimMember {
       ended: this.#ended.promise,
     };
     this.#life = life;
-    this.#run(life).catch((error: unknown) => this.#onFailed(life, error));
+    this.#run(life).catch(async (error: unknown) => {
+      this.#onFailed(
+        life,
+        this.#life === life ? await recordCorruption({ disk: this.#disk, dir: memberDir }, error) : error,
+      );
+    });
   }
 
   readonly #closers: (() => Promise<void> | void)[] = [];
@@ -413,6 +425,7 @@ export class SimMember {
       return;
     }
     if (error instanceof ReplicaError && error.code.startsWith("stopped")) return;
+    if (this.#options.installed?.onFailed(error)) return;
     const isInjected =
       (error instanceof WalError &&
         (error.code === "io" || (error.code === "corrupt" && this.damagedAfter !== undefined))) ||

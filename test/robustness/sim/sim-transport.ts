@@ -269,6 +269,10 @@ export class SimTransport implements Transport {
     }
   }
 
+  buildOf(id: bigint): "same" | undefined {
+    return this.connectedMs(id) === undefined ? undefined : "same";
+  }
+
   connectedMs(id: bigint): number | undefined {
     const { network, ownId, startedMs, nowMs } = this.#options;
     const other = this.#options.endpoint(id);

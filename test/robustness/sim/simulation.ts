@@ -33,9 +33,10 @@ class ClusterScenario {
     this.#random = createRandom(seed);
     const cluster = new SimCluster(this.#random, drawFaultProfile(this.#random.fork("faults"), favourite), onLine);
     this.#cluster = cluster;
-    if (favourite !== "join") return;
+    if (favourite !== "join" && favourite !== "repair") return;
     this.#joinScenario = new JoinScenario({
       world: cluster.world,
+      isRepairing: favourite === "repair",
       random: this.#random.fork("join"),
       addMember: (id, installed) => cluster.addMember(id, [], [], installed),
       log: (line) => cluster.trace.line(line),

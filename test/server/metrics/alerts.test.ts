@@ -124,6 +124,10 @@ const cases: { readonly [alert: string]: { readonly firing: readonly Series[]; r
       firing: [alarm("CORRUPT", recently(0, 1, 1))],
       silent: [alarm("CORRUPT", 0), alarm("NOSPACE", 1)],
     },
+    QuorateMemberRepaired: {
+      firing: [{ 'quorate_member_repair_timestamp_seconds{member="m1"}': -0.9 * day }],
+      silent: [{ 'quorate_member_repair_timestamp_seconds{member="m1"}': -1.1 * day }],
+    },
     QuoratePrefixQuotaNearlyFull: {
       firing: [prefixQuota("bytes", 91), { ...prefixQuota("bytes", 10), ...prefixQuota("keys", 91) }],
       silent: [

@@ -5,17 +5,17 @@ import type { Logger } from "../../../lib/logger.ts";
 import type { Metrics } from "../../../lib/metrics/metrics.ts";
 import type { RoleState } from "../../raft/types.ts";
 import type { Alarm, CompactCommand } from "../../state/command.ts";
-import type { CorruptRecordError } from "../../state/errors.ts";
 import type { ApplyOutcome } from "../../state/outcome.ts";
 import { encodeCompaction } from "../../state/request-codec.ts";
 import type { StateMachine } from "../../state/state-machine.ts";
-import { type Backend, StorageError } from "../../storage/backend.ts";
+import { type Backend, StorageError, type TableDump } from "../../storage/backend.ts";
 import type { DiskSpace } from "../disk-space.ts";
 import { ReplicaError, toFlushTimeout } from "../errors.ts";
 import type { ReplicaConfig } from "../options.ts";
 import { SpaceAlarm } from "../space-alarm.ts";
 import type { Transport } from "../transport.ts";
 import { CorruptionChecks } from "./corruption-checks.ts";
+import { CorruptionHandler } from "./corruption-handler.ts";
 import { KeyHashes } from "./key-hashes.ts";
 import { PhysicalCompactor } from "./physical-compactor.ts";
 import { clearRatio, QuotaAlarm } from "./quota-alarm.ts";
@@ -43,6 +43,8 @@ export interface MaintenanceOptions {
   readonly isPaused: () => boolean;
   /** Called after rows were removed. */
   readonly onWrites: () => void;
+  /** Opens a view of all tables. */
+  readonly openDump: () => Promise<TableDump>;
   /** Flushes the store. */
   readonly flush: () => Promise<void>;
   readonly diskSpace: Pick<DiskSpace, "isFull" | "totalBytes" | "withReserve">;
@@ -56,23 +58,17 @@ export interface MaintenanceOptions {
   readonly onFailed: (error: unknown) => void;
 }
 
-/** This member's store is corrupt, and the other members can continue without it. */
-export class CorruptStoreError extends Error {
-  override readonly name = "CorruptStoreError";
-}
-
 export class Maintenance {
   readonly keyHashes: KeyHashes;
   readonly checks: CorruptionChecks;
+  readonly corruption: CorruptionHandler;
+  readonly scrubber: Scrubber;
   readonly quotaAlarm: QuotaAlarm;
   /** Undefined unless history is compacted early. */
   readonly quotaCompactor: QuotaCompactor | undefined;
   readonly #options: MaintenanceOptions;
   readonly #quotaBytes: number;
   readonly #physicalCompactor: PhysicalCompactor;
-  readonly #scrubber: Scrubber;
-  /** Whether a corruption report is being handled. */
-  #isReporting = false;
   readonly #closing = new AbortController();
   #defragmenting: Promise<void> | undefined;
   /** Whether a client or the startup waits for the running defragmentation, which must then not be aborted. */
@@ -85,7 +81,20 @@ export class Maintenance {
     const { mvcc, alarms } = machine;
     this.#options = options;
     const isLeader = (): boolean => options.roleState().role === "leader";
-    const onCorruption = (error: CorruptRecordError): void => this.reportCorruption(error);
+    const { signal } = this.#closing;
+    const { transferLeadership } = options;
+    this.corruption = new CorruptionHandler({
+      memberId,
+      machine,
+      transport,
+      clock,
+      logger,
+      signal,
+      proposeAlarm,
+      transferLeadership,
+      onFailed,
+    });
+    const onCorruption = (error: Error): void => this.corruption.report(error);
     this.keyHashes = new KeyHashes({ mvcc, clock, metrics, waitForCommandBoundary, onCorruption });
     // On a small volume, the WAL and the copy that defragmentation writes need the other half.
     const capacityBytes = (): number => Math.min(this.#quotaBytes, diskSpace.totalBytes / 2);
@@ -103,6 +112,7 @@ export class Maintenance {
       times: config.maintenanceIntervals,
       mvcc,
       keyHashes: this.keyHashes,
+      outcomes: machine.outcomes,
       transport,
       clock,
       logger: logger.child("replica/corruption-checks"),
@@ -112,15 +122,20 @@ export class Maintenance {
         const alarm = { memberId: id, type: "corrupt" } as const;
         if (!alarms.has(alarm)) await proposeAlarm(alarm, true);
       },
+      onOutvoted: () => this.corruption.onOutvoted(),
+      scrub: () => this.scrubber.run(),
     });
-    this.#scrubber = new Scrubber({
+    this.scrubber = new Scrubber({
       mvcc,
       clock,
       periodMs: config.maintenanceIntervals.scrubPeriodMs,
+      signal,
       storeBytes: options.storeBytes,
+      openDump: options.openDump,
       isPaused,
       onCorruption,
       onDone: () => logger.log("debug", "finished scrubbing the store", { "local-member-id": hex(memberId) }),
+      onFailed,
     });
     this.#quotaBytes = config.quotaBytes > 0 ? config.quotaBytes : Number.POSITIVE_INFINITY;
     const quotaLogger = logger.child("replica/quota");
@@ -198,60 +213,14 @@ export class Maintenance {
   start(): void {
     this.#physicalCompactor.start();
     this.checks.start();
-    this.#scrubber.start();
+    this.scrubber.start();
     this.onAlarms();
   }
 
-  /**
-   * Call for every corrupt row that is found. Reads of such a row fail, and a command that needs it stops the process.
-   *
-   * If the other members have a quorum, this member stops now, because as leader it could send the corrupt data to
-   * followers in a snapshot. Otherwise it keeps serving and raises the CORRUPT alarm, which blocks writes until an
-   * operator has intervened.
-   */
-  reportCorruption(error: CorruptRecordError): void {
-    const { machine, memberId, onFailed } = this.#options;
-    if (this.#isReporting || machine.alarms.has({ memberId, type: "corrupt" })) return;
-    this.#isReporting = true;
-    this.#handleCorruption(error)
-      .catch(onFailed)
-      .finally(() => {
-        this.#isReporting = false;
-      });
-  }
-
-  async #handleCorruption(error: CorruptRecordError): Promise<void> {
-    const { logger, memberId, proposeAlarm, transferLeadership, onFailed } = this.#options;
-    const othersHaveQuorum = this.#othersHaveQuorum();
-    logger.log("error", "found a corrupt record in the store", {
-      "local-member-id": hex(memberId),
-      error: error.message,
-      "others-can-go-on": othersHaveQuorum,
-    });
-    if (!othersHaveQuorum) {
-      await proposeAlarm({ memberId, type: "corrupt" }, true).catch((cause: unknown) => {
-        // The next scrub finds the row again and retries.
-        logger.log("warn", "failed to raise the CORRUPT alarm", { error: String(cause) });
-      });
-      return;
-    }
-    await transferLeadership();
-    onFailed(
-      new CorruptStoreError(
-        `${error.message}: this member's store is corrupt; the other members continue without it. To replace it, ` +
-          "empty its --data-dir and --wal-dir, and start it with --join (and with --token, if the cluster uses auth " +
-          "or TLS).",
-        { cause: error },
-      ),
-    );
-  }
-
-  /** Whether the other connected voters form a quorum. */
-  #othersHaveQuorum(): boolean {
-    const { machine, memberId, transport } = this.#options;
-    const voters = machine.members.list().filter(({ isLearner }) => !isLearner);
-    const working = voters.filter(({ id }) => id !== memberId && transport.connectedMs(id) !== undefined);
-    return working.length > voters.length / 2;
+  /** @throws ReplicaError */
+  async disarmCorruptAlarm(memberId: bigint): Promise<void> {
+    const alarm = { memberId, type: "corrupt" } as const;
+    if (this.#options.machine.alarms.has(alarm)) await this.#options.proposeAlarm(alarm, false);
   }
 
   /**
@@ -366,7 +335,6 @@ export class Maintenance {
     this.quotaCompactor?.close();
     this.checks.close();
     this.keyHashes.close();
-    this.#scrubber.close();
     this.#physicalCompactor.close();
   }
 }

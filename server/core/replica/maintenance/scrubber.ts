@@ -1,26 +1,35 @@
 // Verifies every row of the store once per period, at a rate that adapts to the store's size. This finds corruption in
 // rows that are never read while other members still have intact copies.
-import type { Clock, Timer } from "../../../lib/clock.ts";
-import { CorruptRecordError } from "../../state/errors.ts";
+import type { Clock } from "../../../lib/clock.ts";
+import { nextTurn, sleep } from "../../../lib/sleep.ts";
 import type { MvccStore } from "../../state/mvcc/mvcc-store.ts";
 import { scrub } from "../../state/scrub.ts";
-import { StepSize, type Steps, WorkBudget } from "../../state/work-budget.ts";
+import { StepSize, WorkBudget } from "../../state/work-budget.ts";
+import type { TableDump } from "../../storage/backend.ts";
+import { ReplicaError } from "../errors.ts";
+import { isCorruption } from "./corruption-handler.ts";
 
 export interface ScrubberOptions {
   readonly mvcc: MvccStore;
   readonly clock: Clock;
-  /** Duration of one full pass, in milliseconds; 0 disables scrubbing. */
+  /** Duration of one full pass, in milliseconds; 0 disables periodic scrubbing. */
   readonly periodMs: number;
+  readonly signal: AbortSignal;
   /** Returns the bytes in use in the store's file. */
   readonly storeBytes: () => number;
+  /** Opens a view of all tables. */
+  readonly openDump: () => Promise<TableDump>;
   /** Whether the store must not be accessed now. Polled. */
   readonly isPaused: () => boolean;
-  readonly onCorruption: (error: CorruptRecordError) => void;
+  readonly onCorruption: (error: Error) => void;
   /** Called after a pass that found no corruption. */
   readonly onDone: () => void;
+  readonly onFailed: (error: unknown) => void;
 }
 
 const tickMs = 250;
+/** A large command pauses the scrub only for a moment. */
+const pausedPollMs = 20;
 /** Delay of the first pass, so that it does not compete with startup. */
 const startDelayMs = 60_000;
 /** Minimum size of a row, used to estimate an upper bound for the row count. */
@@ -31,74 +40,82 @@ const stepMs = 1;
 
 export class Scrubber {
   readonly #options: ScrubberOptions;
-  readonly #stepSize = new StepSize(stepRows.min, stepRows.max, stepMs);
-  readonly #budget = new WorkBudget();
-  #steps: Steps<void> | undefined;
-  #generation = 0;
-  #startedMs = 0;
-  /** Rows left to verify in the current tick. */
-  #tickRows = 0;
-  #timer: Timer | undefined;
-  #isClosed = false;
 
   constructor(options: ScrubberOptions) {
     this.#options = options;
   }
 
   start(): void {
-    const { periodMs } = this.#options;
-    if (periodMs > 0) this.#wait(Math.min(startDelayMs, periodMs));
+    if (this.#options.periodMs > 0) void this.#repeat();
   }
 
-  #wait(delayMs: number): void {
-    if (this.#isClosed) return;
-    this.#timer = this.#options.clock.setTimer(delayMs, () => {
-      const { storeBytes, periodMs } = this.#options;
-      this.#tickRows = Math.max(minTickRows, ((storeBytes() / minRowBytes) * tickMs) / periodMs);
-      this.#step();
-    });
+  async #repeat(): Promise<void> {
+    const { clock, periodMs, signal, storeBytes } = this.#options;
+    await sleep(clock, Math.min(startDelayMs, periodMs), signal);
+    while (!signal.aborted) {
+      const startedMs = clock.nowMs();
+      await this.run(() => Math.max(minTickRows, ((storeBytes() / minRowBytes) * tickMs) / periodMs));
+      await sleep(clock, Math.max(tickMs, periodMs - (clock.nowMs() - startedMs)), signal);
+    }
   }
 
-  #step(): void {
-    const { mvcc, clock, isPaused, onCorruption, periodMs } = this.#options;
-    if (this.#isClosed) return;
-    if (isPaused()) {
-      this.#wait(tickMs);
-      return;
-    }
-    // Restart the pass if a snapshot has replaced the state.
-    if (this.#generation !== mvcc.generation) this.#steps = undefined;
-    if (this.#steps === undefined) {
-      this.#steps = scrub(mvcc, this.#budget);
-      this.#generation = mvcc.generation;
-      this.#startedMs = clock.nowMs();
-    }
-    const { rows } = this.#stepSize;
-    const fromMs = clock.nowMs();
-    this.#budget.begin(rows);
-    let isDone = false;
+  /**
+   * Runs one pass, and resolves with whether it was completed and found no corruption. Never rejects.
+   * @param rowsPerTick Limits the rate. Default: the pass only yields to the event loop.
+   */
+  async run(rowsPerTick = () => Number.POSITIVE_INFINITY): Promise<boolean> {
+    const { onCorruption, onDone, onFailed } = this.#options;
     try {
-      isDone = this.#steps.next().done === true;
+      await this.#countRows();
+      while (!(await this.#checkRows(rowsPerTick)));
+      onDone();
+      return true;
     } catch (error) {
-      this.#steps = undefined;
-      if (!(error instanceof CorruptRecordError)) throw error;
-      onCorruption(error);
-      this.#wait(periodMs);
-      return;
+      if (isCorruption(error)) onCorruption(error);
+      else if (!(error instanceof ReplicaError)) onFailed(error);
+      return false;
     }
-    const nowMs = clock.nowMs();
-    this.#stepSize.note(nowMs - fromMs);
-    this.#tickRows -= rows;
-    if (isDone) {
-      this.#steps = undefined;
-      this.#options.onDone();
-      this.#wait(Math.max(tickMs, periodMs - (nowMs - this.#startedMs)));
-    } else if (this.#tickRows > 0) clock.nextTurn(() => this.#step());
-    else this.#wait(tickMs);
   }
 
-  close(): void {
-    this.#isClosed = true;
-    this.#timer?.cancel();
+  /** A dump fails unless each table has the number of rows that LMDB has recorded, which a stale page changes. */
+  async #countRows(): Promise<void> {
+    await this.#waitUntilAccessible();
+    const dump = await this.#options.openDump();
+    try {
+      for await (const _ of dump.chunks()) if (this.#options.signal.aborted) return;
+    } finally {
+      await dump.close();
+    }
+  }
+
+  /** Returns false if a snapshot has replaced the state meanwhile. */
+  async #checkRows(rowsPerTick: () => number): Promise<boolean> {
+    const { mvcc, clock, signal, isPaused } = this.#options;
+    const { generation } = mvcc;
+    const budget = new WorkBudget();
+    const stepSize = new StepSize(stepRows.min, stepRows.max, stepMs);
+    const steps = scrub(mvcc, budget);
+    for (let tickRows = 0; ; ) {
+      // Nothing may be awaited between this check and the step.
+      while (signal.aborted || isPaused()) await this.#waitUntilAccessible();
+      if (mvcc.generation !== generation) return false;
+      const fromMs = clock.nowMs();
+      tickRows += stepSize.rows;
+      budget.begin(stepSize.rows);
+      if (steps.next().done === true) return true;
+      stepSize.note(clock.nowMs() - fromMs);
+      if (tickRows < rowsPerTick()) await nextTurn(clock);
+      else {
+        tickRows = 0;
+        await sleep(clock, tickMs, signal);
+      }
+    }
+  }
+
+  /** @throws ReplicaError `stopped` */
+  async #waitUntilAccessible(): Promise<void> {
+    const { clock, signal, isPaused } = this.#options;
+    while (!signal.aborted && isPaused()) await sleep(clock, pausedPollMs, signal);
+    if (signal.aborted) throw new ReplicaError("stopped");
   }
 }

@@ -8,7 +8,7 @@ import { requiredFeatureVersions } from "../../state/feature-version.ts";
 import { ReplicaError } from "../errors.ts";
 import type { Replica } from "../replica.ts";
 import type { Autopilot } from "./autopilot.ts";
-import type { JoinRequest, NewMemberResponse } from "./join-protocol.ts";
+import type { JoinRequest, NewMemberResponse, RepairRequest } from "./join-protocol.ts";
 import {
   configuredSize,
   credentialPrefix,
@@ -18,10 +18,12 @@ import {
   putSetting,
   raiseSize,
 } from "./records.ts";
+import type { RepairHandler } from "./repair-handler.ts";
 
 export interface JoinHandlerOptions {
   readonly replica: Replica;
   readonly autopilot: Autopilot;
+  readonly repairs: RepairHandler;
   readonly clusterId: bigint;
   readonly maxLearners: number;
   readonly electionTimeoutMs: number;
@@ -41,6 +43,8 @@ export interface JoinHandlerOptions {
 /** Election timeouts for which a member must be unreachable before it is replaced, or loses its place as a learner. */
 const unreachableTimeouts = { replace: 3, evict: 30 } as const;
 
+type LeaderRequest = JoinRequest | RepairRequest;
+
 const wait = (reason: string): NewMemberResponse => ({ kind: "wait", reason });
 const rejected = (reason: string): NewMemberResponse => ({ kind: "rejected", reason });
 
@@ -52,7 +56,7 @@ export class JoinHandler {
   }
 
   /** Expected failures are returned as responses. */
-  async handle(request: JoinRequest): Promise<NewMemberResponse> {
+  async handle(request: LeaderRequest): Promise<NewMemberResponse> {
     const { replica } = this.#options;
     // Only the leader can verify a token.
     const mismatch = request.token === undefined ? this.#clusterMismatch(request) : undefined;
@@ -71,7 +75,7 @@ export class JoinHandler {
    * Returns the reason why a former member of another cluster must not join this one, if any. A valid token shows that
    * the operator wants it to, as after a restore.
    */
-  #clusterMismatch({ clusterId: formerId, token }: JoinRequest): string | undefined {
+  #clusterMismatch({ clusterId: formerId, token }: LeaderRequest): string | undefined {
     const { clusterId, verifyToken } = this.#options;
     if (formerId === 0n || formerId === clusterId) return undefined;
     // The joining member logs the remedies, because only it knows its files.
@@ -88,14 +92,14 @@ export class JoinHandler {
     return wait("the cluster has no leader; a majority of its voting members must be running with their data");
   }
 
-  async #handleAsLeader(request: JoinRequest): Promise<NewMemberResponse> {
+  async #handleAsLeader(request: LeaderRequest): Promise<NewMemberResponse> {
     const { replica, autopilot, checkPeerUrls, logger } = this.#options;
     const { members, featureVersion } = replica.machine;
     const { memberId, peerUrls } = request;
     const mismatch = this.#clusterMismatch(request);
     if (mismatch !== undefined) return wait(mismatch);
     // An earlier request succeeded. This needs no credential, because any peer may fetch the member list.
-    if (members.get(memberId) !== undefined) return this.#joined();
+    if (request.kind === "join" && members.get(memberId) !== undefined) return this.#joined();
     if (members.wasRemoved(memberId)) return { kind: "id-unavailable" };
     if (featureVersion < requiredFeatureVersions.setting)
       return wait(
@@ -116,11 +120,13 @@ export class JoinHandler {
     }
     const problem = await checkPeerUrls(peerUrls);
     if (problem !== undefined) return rejected(problem);
+    // A repair passes the same checks, so that the join after it can succeed.
+    if (request.kind === "repair") return this.#options.repairs.handle(request);
     return (await autopilot.exclusively(() => this.#add(request))) ?? wait("another membership change is in progress");
   }
 
   /** Returns the reason for denying the request, if any. */
-  #authenticate(request: JoinRequest): string | undefined {
+  #authenticate(request: LeaderRequest): string | undefined {
     const { replica, hasTls, verifyToken } = this.#options;
     if (this.#validDigest(request) !== undefined) return undefined;
     if (request.token !== undefined) return verifyToken(request.token);
@@ -132,7 +138,7 @@ export class JoinHandler {
   }
 
   /** Returns the digest of the request's rejoin credential if it is valid. Removing a member revokes its credential. */
-  #validDigest({ credential, peerUrls }: JoinRequest): string | undefined {
+  #validDigest({ credential, peerUrls }: LeaderRequest): string | undefined {
     if (credential === undefined) return undefined;
     const digest = credentialDigest(credential, peerUrls);
     const { members } = this.#options.replica.machine;

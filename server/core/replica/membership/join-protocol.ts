@@ -19,13 +19,20 @@ export interface JoinRequest {
   readonly credential: string | undefined;
 }
 
+/** Asks the leader whether the corrupt member `memberId` may set its data aside and join again. Idempotent. */
+export interface RepairRequest extends Omit<JoinRequest, "kind"> {
+  readonly kind: "repair";
+  /** The free space on the sender's disks. */
+  readonly freeBytes: number;
+}
+
 /** Asks whether the sender may bootstrap under the ID that `--initial-cluster` gives it. Any member can respond. */
 export interface BootstrapCheck {
   readonly kind: "bootstrap-check";
   readonly memberId: bigint;
 }
 
-export type NewMemberRequest = JoinRequest | BootstrapCheck;
+export type NewMemberRequest = JoinRequest | RepairRequest | BootstrapCheck;
 
 export type NewMemberResponse =
   | {
@@ -34,6 +41,8 @@ export type NewMemberResponse =
       readonly members: readonly Member[];
       readonly featureVersion: number;
     }
+  /** The cluster has recorded its consent to a {@link RepairRequest}. */
+  | { readonly kind: "granted" }
   /** The responder is not the leader. */
   | { readonly kind: "redirect"; readonly peerUrls: readonly string[] }
   /** The same request may succeed later. */

@@ -11,6 +11,18 @@ export const sizeSetting = "membership/size";
 export const joinerPrefix = "membership/joiner/";
 /** The digest of a member's rejoin credential. Followed by the member ID. */
 export const credentialPrefix = "membership/credential/";
+/** The latest repairs that were granted, oldest first, as JSON. */
+export const repairsSetting = "membership/repairs";
+
+export interface Repair {
+  /** The ID of the corrupt member, in hexadecimal. Its replacement has another. */
+  readonly memberId: string;
+  readonly name: string;
+  /** The Unix time of the grant, in milliseconds. */
+  readonly atMs: number;
+}
+
+export const repairsOf = (settings: SettingsTable): Repair[] => JSON.parse(settings.get(repairsSetting) ?? "[]");
 
 export const joinerSetting = (id: bigint): string => joinerPrefix + id.toString(16);
 export const credentialSetting = (id: bigint): string => credentialPrefix + id.toString(16);

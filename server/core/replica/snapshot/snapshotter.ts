@@ -11,9 +11,11 @@ import type { Counter, Histogram, Metrics } from "../../../lib/metrics/metrics.t
 import { sleep } from "../../../lib/sleep.ts";
 import type { SnapshotMessage } from "../../raft/message.ts";
 import type { MemberId, SnapshotMeta } from "../../raft/types.ts";
+import { verifiableTables, verifiedChunks } from "../../state/row-checks.ts";
 import { type Backend, StorageError, type TableDump, type WaitForCommandBoundary } from "../../storage/backend.ts";
-import { type TableName, tableNames } from "../../storage/tables.ts";
+import type { TableName } from "../../storage/tables.ts";
 import type { IncomingSnapshot, SnapshotFile, SnapshotStore, SnapshotWriter } from "../../wal/snapshot-store.ts";
+import { isCorruption } from "../maintenance/corruption-handler.ts";
 import type { PeerResponse, Transport } from "../transport.ts";
 
 export interface SnapshotterOptions {
@@ -30,6 +32,8 @@ export interface SnapshotterOptions {
   readonly unfinished: ReceivedSnapshot | undefined;
   /** Called on a storage failure. The process must exit. */
   readonly onFailed: (error: unknown) => void;
+  /** Called if a snapshot would have contained a corrupt row. It is not completed. */
+  readonly onCorruption: (error: Error) => void;
   /** Reports the result of a transfer to Raft. */
   readonly report: (id: MemberId, status: "finished" | "failed") => void;
 }
@@ -141,14 +145,14 @@ export class Snapshotter {
     if (answer.kind === "failed") throw new Error(`the follower cannot accept a snapshot now: ${answer.code}`);
     const startedMs = clock.nowMs();
     let meta = message.snapshot;
-    const dump = await this.openDump(tableNames, (sealed) => {
+    const dump = await this.openDump(verifiableTables, (sealed) => {
       meta = sealed;
     });
     const release = async (): Promise<void> => {
       await dump.close();
       this.#makeSeconds.observe((clock.nowMs() - startedMs) / 1000);
     };
-    const snapshot = snapshots.send({ chunks: dump.chunks(), release }, backend.sizeBytes().inUse);
+    const snapshot = snapshots.send({ chunks: this.#verified(dump), release }, backend.sizeBytes().inUse);
     try {
       const fields = { to: message.to.toString(16), index: meta.index };
       logger.log("info", "sending snapshot", { ...fields, estimatedBytes: snapshot.estimatedBytes });
@@ -158,6 +162,15 @@ export class Snapshotter {
       this.#sendSeconds.observe(tookMs / 1000);
     } finally {
       await snapshot.close();
+    }
+  }
+
+  async *#verified(dump: TableDump): AsyncIterable<Uint8Array> {
+    try {
+      yield* verifiedChunks(dump.chunks());
+    } catch (error) {
+      if (isCorruption(error)) this.#options.onCorruption(error);
+      throw error;
     }
   }
 

@@ -17,4 +17,6 @@ export interface EventBatch {
 /** The events produced by one command. */
 export interface AppliedBatch extends EventBatch {
   readonly eventCount: number;
+  /** The sum of the checksums of the event rows. */
+  readonly checksum: number;
 }

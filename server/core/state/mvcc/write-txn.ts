@@ -60,6 +60,7 @@ export class WriteTxn {
   readonly #host: WriteTxnHost;
   #events: Event[] | undefined = [];
   #eventCount = 0;
+  #checksum = 0;
   #isEnded = false;
 
   constructor(host: WriteTxnHost, revision: number) {
@@ -123,7 +124,7 @@ export class WriteTxn {
     const eventKey = eventKeyOf(this.revision, this.#eventCount);
     const rowBytes = eventRowLength(keyValue);
     const space = this.#host.backend.insertSpace("events", eventKey, rowBytes);
-    putEventRow(space, eventKey, kind, previous, keyValue);
+    this.#checksum = (this.#checksum + putEventRow(space, eventKey, kind, previous, keyValue)) | 0;
     const event = new WrittenEvent(kind, keyValue.key, space, rowBytes, previous);
     // Most transactions write one key. An array literal avoids the spare capacity that `push` allocates.
     if (this.#eventCount++ === 0) this.#events = [event];
@@ -136,7 +137,9 @@ export class WriteTxn {
     assert(!this.#isEnded, "a write transaction was ended twice");
     this.#isEnded = true;
     const { revision } = this;
-    const batch = this.hasChanges ? { revision, events: this.#events, eventCount: this.#eventCount } : undefined;
+    const batch = this.hasChanges
+      ? { revision, events: this.#events, eventCount: this.#eventCount, checksum: this.#checksum }
+      : undefined;
     this.#host.onEnd(batch);
     return batch;
   }

@@ -79,6 +79,16 @@ export function checkCorruption({ report }: CheckContext): readonly Finding[] {
   return [finding("problem", canJoin ? "store.corruptRejoin" : "store.corrupt", { member: nameOf(member) }, advice)];
 }
 
+const recentRepairMs = 24 * 60 * 60_000;
+
+export function checkRepairs({ report }: CheckContext): readonly Finding[] {
+  const repairs = report.members.flatMap(({ metrics }) => metrics?.repairs ?? []).sort((a, b) => a.atMs - b.atMs);
+  const recent = repairs.filter(({ atMs }) => report.atMs - atMs < recentRepairMs);
+  return [...new Map(recent.map(({ name, atMs }) => [name, atMs]))].map(([member, atMs]) =>
+    finding("warning", "store.repaired", { member, time: new Date(atMs).toISOString() }),
+  );
+}
+
 const shareOf = ({ status }: MemberReport): number => (status?.quotaBytes ? status.usedBytes / status.quotaBytes : 0);
 
 /** Reports the quota once for the cluster, because all members hold the same data and share one remedy. */

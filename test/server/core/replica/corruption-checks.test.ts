@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { differingOf } from "../../../../server/core/replica/maintenance/corruption-checks.ts";
-import { CorruptStoreError } from "../../../../server/core/replica/maintenance/maintenance.ts";
+import { CorruptStoreError } from "../../../../server/core/replica/maintenance/corruption-handler.ts";
 import type { Alarm } from "../../../../server/core/state/command.ts";
 import { encodeKeyValue } from "../../../../server/core/state/mvcc/key-value.ts";
 import { eventRowLength, putEventRow } from "../../../../server/core/state/mvcc/record.ts";
@@ -101,12 +101,12 @@ function damage(member: WorldMember): void {
 for (const finder of ["scrub", "comparison"] as const) {
   const times = finder === "scrub" ? { ...quick, corruptCheckIntervalMs: 0, scrubPeriodMs: 1000 } : quick;
 
-  test(`when ${finder} finds a corrupt row, the member transfers leadership and stops with instructions`, async () => {
+  test(`when ${finder} finds a corrupt row, the member transfers leadership and stops`, async () => {
     const { world, leader } = await cluster(times);
     damage(leader);
     await world.until(() => leader.failures.length > 0);
     const [error] = leader.failures;
-    assert(error instanceof CorruptStoreError && /start it with --join/.test(error.message), String(error));
+    assert(error instanceof CorruptStoreError, String(error));
     assert.notEqual(world.leader, leader);
     for (const member of world.members) assert.deepEqual(alarmsOf(member), []);
     await world.close();
@@ -126,3 +126,85 @@ for (const finder of ["scrub", "comparison"] as const) {
     await world.close();
   });
 }
+
+function setBuilds(world: World, builds: readonly string[]): void {
+  for (const [index, { core }] of world.members.entries())
+    core.transport.buildOf = (id) => (builds[Number(id) - 1] === builds[index] ? "same" : "other");
+}
+
+const withoutKeyHashes = { ...quick, corruptCheckIntervalMs: 0, compactHashCheckIntervalMs: 0 };
+
+for (const role of ["leader", "follower"] as const) {
+  test(`a ${role} that applies a write differently stops, and the others keep writing`, async () => {
+    const started = await cluster(withoutKeyHashes);
+    const { world, leader, [role]: victim } = started;
+    setBuilds(world, ["a", "a", "a"]);
+    victim.core.backend.remove("current", "k1");
+    await world.value(leader.put("k1", "again"));
+    await world.until(() => victim.failures.length > 0, 1500);
+    assert(victim.failures[0] instanceof CorruptStoreError);
+    await world.value(victim.close());
+    await world.until(() => world.leader !== undefined);
+    assert.equal((await world.value((world.leader as WorldMember).put("k", "later"))).result.kind, "put");
+    for (const member of world.members) assert.equal(member.failures.length, member === victim ? 1 : 0);
+    await world.close();
+  });
+}
+
+test("an outvoted member stops only if the majority has its build", async () => {
+  for (const isSame of [true, false]) {
+    const { world, leader, follower } = await cluster({ ...quick, compactHashCheckIntervalMs: 0 });
+    setBuilds(
+      world,
+      world.members.map((member) => (isSame || member !== follower ? "a" : "b")),
+    );
+    changeValue(follower, 5);
+    await world.until(() => alarmsOf(leader).length + follower.failures.length > 0);
+    await world.clock.advance(2000);
+    assert.deepEqual([alarmsOf(leader).length, follower.failures.length], isSame ? [0, 1] : [1, 0]);
+    await world.close();
+  }
+});
+
+test("diverging writes without a majority raise the alarm, and stop no member", async () => {
+  const { world, leader, follower } = await cluster(withoutKeyHashes);
+  setBuilds(world, ["a", "a", "a"]);
+  await world.value((world.followers[1] as WorldMember).close());
+  follower.core.backend.remove("current", "k1");
+  await world.value(leader.put("k1", "again"));
+  await world.until(() => alarmsOf(leader).length > 0);
+  assert.deepEqual(alarmsOf(leader), [{ memberId: 0n, type: "corrupt" }]);
+  assert.deepEqual([...leader.failures, ...follower.failures], []);
+  await world.close();
+});
+
+test("a corrupt member serves while the others need it, and stops when they no longer do", async () => {
+  const { world, leader, follower } = await cluster({ ...withoutKeyHashes, scrubPeriodMs: 1000 });
+  const third = world.followers[1] as WorldMember;
+  follower.connectedMs = (id) => (id === third.id ? undefined : 1000);
+  damage(follower);
+  await world.until(() => alarmsOf(leader).length > 0);
+  assert.deepEqual(follower.failures, []);
+  follower.connectedMs = undefined;
+  await world.until(() => follower.failures.length > 0);
+  await world.close();
+});
+
+test("a leader sends no snapshot with a corrupt row, and finds the rows of long keys intact", async () => {
+  for (const isDamaged of [false, true]) {
+    const wal = { segmentBytes: 4096, frameBytes: 1024 };
+    const world = await World.start(3, { maintenanceIntervals: withoutKeyHashes, snapshotCatchUpEntries: 1, wal });
+    const [leader, follower] = [world.leader as WorldMember, world.followers[0] as WorldMember];
+    await world.value(follower.close());
+    for (let i = 0; i < 30; i++) await world.value(leader.put(`${"long".repeat(i * 20)}${i % 20}`, "sound"));
+    for (let i = 0; i < 2; i++) await world.value(leader.put("x".repeat(2000), "sound"));
+    if (isDamaged) damage(leader);
+    await world.clock.advance(20_000);
+    await follower.open();
+    await world.until(() => follower.replica.machine.mvcc.currentRevision === 33);
+    assert(world.snapshots.length > 0);
+    assert.equal(leader.failures.length, isDamaged ? 1 : 0);
+    assert.equal(await world.value(follower.replica.maintenance.scrubber.run()), true);
+    await world.close();
+  }
+});

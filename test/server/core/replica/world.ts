@@ -342,9 +342,14 @@ export class WorldMember {
         this.#world.snapshots.push(message);
         const writer = handler.openSnapshot(message);
         if (writer === undefined) throw new Error("busy");
-        for await (const piece of file.raw(1000)) {
-          await new Promise<void>((resolve) => clock.setTimer(this.#world.snapshotChunkMs, resolve));
-          await writer.addRaw(piece);
+        try {
+          for await (const piece of file.raw(1000)) {
+            await new Promise<void>((resolve) => clock.setTimer(this.#world.snapshotChunkMs, resolve));
+            await writer.addRaw(piece);
+          }
+        } catch (error) {
+          await writer.abort();
+          throw error;
         }
         handler.onSnapshot(message, await writer.finishRaw());
       },

@@ -148,6 +148,13 @@ groups:
           summary: "{{ $labels.job }} has raised the CORRUPT alarm for member {{ $labels.server_id }} and rejects writes."
           runbook_url: docs/operations/runbooks.md#quoratecorruptionalarm
 
+      - alert: QuorateMemberRepaired
+        expr: time() - max by (job, member) (quorate_member_repair_timestamp_seconds{job=~"quorate.*"}) < 86400
+        labels: { severity: warning }
+        annotations:
+          summary: "Member {{ $labels.member }} of {{ $labels.job }} had corrupt data and was repaired; its disk may be failing."
+          runbook_url: docs/operations/runbooks.md#quoratememberrepaired
+
       - alert: QuoratePrefixQuotaNearlyFull
         expr: |
           max by (job, prefix) (

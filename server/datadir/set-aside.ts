@@ -1,0 +1,62 @@
+// Moves a member's data into a subdirectory, so that the member can rejoin under a new ID. The data stays there until the
+// replacement is promoted, because its WAL may hold acknowledged entries that few other members have.
+import { join, resolve, sep } from "node:path";
+import type { Disk } from "../lib/disk.ts";
+
+export interface DataDirs {
+  readonly disk: Disk;
+  /** The member directory. */
+  readonly dir: string;
+  /** Undefined unless the WAL has its own directory. */
+  readonly walDir?: string | undefined;
+}
+
+export const setAsideName = "previous";
+/** An empty file that exists while only part of the data has been moved. */
+const markerName = "setting-aside";
+/** The directory lock, the rejoin file and the files for TLS belong to the machine, not to the member ID. */
+const keptNames = /^(holder.*|door|rejoin\.json|requires-tls|(client|peer)-certificate)$/;
+/** A WAL directory may be the root of a volume, with other files in it. */
+const walNames = /^(\d+\.log|spare\.tmp|owner\.json)$/;
+
+const rootsOf = ({ dir, walDir }: DataDirs): string[] => (walDir === undefined ? [dir] : [dir, walDir]);
+
+/** Call it only for a voter, for which any data that was set aside earlier is obsolete. It is safe against a crash. */
+export async function setAside(dirs: DataDirs): Promise<void> {
+  const { disk, dir } = dirs;
+  await removeSetAside(dirs);
+  await disk.open(join(dir, markerName), "create").close();
+  await disk.syncDir(dir);
+  await resumeSetAside(dirs);
+}
+
+/** Completes an interrupted {@link setAside}, if there is one. Call it before anything else reads the directories. */
+export async function resumeSetAside(dirs: DataDirs): Promise<void> {
+  const { disk, dir, walDir } = dirs;
+  if (!disk.list(dir).includes(markerName)) return;
+  const containsWal = (name: string): boolean => `${walDir}${sep}`.startsWith(resolve(dir, name) + sep);
+  const isData = (name: string): boolean =>
+    name !== markerName && name !== setAsideName && !keptNames.test(name) && !containsWal(name);
+  for (const root of rootsOf(dirs)) {
+    const target = join(root, setAsideName);
+    disk.makeDir(target);
+    await disk.syncDir(root);
+    const names = disk.list(root).filter((name) => (root === dir ? isData(name) : walNames.test(name)));
+    for (const name of names) disk.rename(join(root, name), join(target, name));
+    await disk.syncDir(target);
+    await disk.syncDir(root);
+  }
+  disk.remove(join(dir, markerName));
+  await disk.syncDir(dir);
+}
+
+/** Deletes the data that was set aside, and returns whether there was any. */
+export async function removeSetAside(dirs: DataDirs): Promise<boolean> {
+  const { disk } = dirs;
+  const roots = rootsOf(dirs).filter((root) => disk.list(root).includes(setAsideName));
+  for (const root of roots) {
+    await disk.removeTree(join(root, setAsideName));
+    await disk.syncDir(root);
+  }
+  return roots.length > 0;
+}

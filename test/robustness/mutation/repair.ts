@@ -1,0 +1,78 @@
+// Mutants of verified reads and of automatic repair.
+import type { Mutant } from "./mutant.ts";
+
+const cursor = "server/core/storage/lmdb-page-cursor.ts";
+const handler = "server/core/replica/membership/repair-handler.ts";
+
+export const repairMutants: readonly Mutant[] = [
+  {
+    name: "repair/neighbors-unverified",
+    description: "A range trusts the keys of the rows that it borders on.",
+    file: cursor,
+    line: "this.#view.checkRow(this.#table, this.key, this);",
+    broken: "",
+  },
+  {
+    name: "repair/node-count-unverified",
+    description: "A page may lose its last rows.",
+    file: "server/core/storage/lmdb-page.ts",
+    line: "return squares === length * length - nodesAt * nodesAt;",
+    broken: "return true;",
+  },
+  {
+    name: "repair/snapshot-unverified",
+    description: "A snapshot spreads a corrupt row.",
+    file: "server/core/replica/snapshot/snapshotter.ts",
+    line: "yield* verifiedChunks(dump.chunks());",
+    broken: "yield* dump.chunks();",
+  },
+  {
+    name: "repair/outvoted-by-another-build",
+    description: "A member discards its data because another build behaves differently.",
+    file: "server/core/replica/maintenance/corruption-checks.ts",
+    line: "if (differing.includes(0n) || !isOneBuild) return differing;",
+    broken: "if (differing.includes(0n)) return differing;",
+  },
+  {
+    name: "repair/outcome-ignores-events",
+    description: "Members compare the results of entries, but not what they wrote.",
+    file: "server/core/state/outcome-hashes.ts",
+    line: "return (hash + (events?.checksum ?? 0)) | 0;",
+    broken: "return hash | 0;",
+  },
+  {
+    name: "repair/move-not-resumed",
+    description: "A start after a power loss leaves part of the data set aside, and part in place.",
+    file: "server/datadir/set-aside.ts",
+    line: "if (!disk.list(dir).includes(markerName)) return;",
+    broken: "if (!disk.list(dir).includes(markerName) || disk.list(dir).includes(setAsideName)) return;",
+  },
+  {
+    name: "repair/granted-without-healthy-quorum",
+    description: "A member sets aside what may be the last good copy of some rows.",
+    file: handler,
+    line: 'if (healthy.length <= voters.length / 2 || problems.get(replica.memberId) !== "") {',
+    broken: "if (false) {",
+  },
+  {
+    name: "repair/granted-without-space",
+    description: "A member sets its data aside, but has no space for a new store.",
+    file: handler,
+    line: "if (freeBytes < requiredBytes) {",
+    broken: "if (false) {",
+  },
+  {
+    name: "repair/two-at-once",
+    description: "Two members set their data aside at the same time.",
+    file: handler,
+    line: "if (members.list().some(isBeingRepaired) || settings.list(joinerPrefix).length > 0)",
+    broken: "if (false)",
+  },
+  {
+    name: "repair/deleted-before-promotion",
+    description: "The old data is deleted while its replacement is still a learner.",
+    file: "server/member/membership.ts",
+    line: "if (this.#isPromoted || machine.members.get(memberId)?.isLearner !== false) return;",
+    broken: "if (this.#isPromoted) return;",
+  },
+];

@@ -1,0 +1,176 @@
+// The faults and checks of the repair scenario. It corrupts the store or the WAL of one, two or all members, and checks
+// that no repair destroys data. An operator steps in only if the cluster cannot be expected to heal by itself.
+import { localRejoinFile, readRejoinFile } from "../../../server/bootstrap/rejoin-file.ts";
+import { credentialSetting } from "../../../server/core/replica/membership/records.ts";
+import { credentialDigest } from "../../../server/core/state/cluster/member-id.ts";
+import { setAsideName } from "../../../server/datadir/set-aside.ts";
+import type { Random } from "../../../server/lib/random.ts";
+import { corruptWal } from "./corrupt-wal.ts";
+import type { SimHost } from "./sim-host.ts";
+import { memberDir, type SimMember } from "./sim-member.ts";
+import { leaderOf, pick, running, type World } from "./world.ts";
+
+/** A row with a wrong checksum that no client reads, so that the history stays checkable. */
+const badKey = "\xff".repeat(15);
+const hasBadRow = ({ image }: SimMember): boolean => image.leaseKeys.get(badKey) !== undefined;
+/** More repairs than this would wait for the rate limit. */
+const maxRepairs = 3;
+const operatorDelayMs = 20_000;
+
+export class RepairFaults {
+  readonly #world: World;
+  readonly #random: Random;
+  readonly #hosts: readonly SimHost[];
+  readonly #fail: (what: string) => void;
+  /** When each member was damaged. */
+  readonly #damagedMs = new Map<SimMember, number>();
+  /** The member of each host that is damaged or not promoted yet. */
+  readonly #unhealed = new Map<SimHost, SimMember>();
+  /** When each host first asked for its repair. */
+  readonly #askedMs = new Map<SimHost, number>();
+  /** The hosts that have set their data aside and are not promoted yet. */
+  readonly #rejoining = new Set<SimHost>();
+  #needsOperator = false;
+  #recoveryMs: number | undefined;
+
+  constructor(world: World, random: Random, hosts: readonly SimHost[], fail: (what: string) => void) {
+    this.#world = world;
+    this.#random = random;
+    this.#hosts = hosts;
+    this.#fail = fail;
+  }
+
+  wasDamaged(member: SimMember): boolean {
+    return this.#damagedMs.has(member);
+  }
+
+  #voters(): readonly bigint[] {
+    return leaderOf(this.#world)?.core?.replica.raftStatus().confState.voters ?? [];
+  }
+
+  #hasCredential({ member, url }: SimHost): boolean {
+    const record = member && readRejoinFile(localRejoinFile(member.disk, memberDir));
+    const registered =
+      member && leaderOf(this.#world)?.core?.replica.machine.settings.get(credentialSetting(member.id));
+    return record !== undefined && registered === credentialDigest(record.credential, [url]);
+  }
+
+  /** @param mayLose Whether the cluster keeps its quorum and its writes without a host's data. */
+  inject(mayLose: (host: SimHost) => boolean): void {
+    const { note } = this.#world;
+    const random = this.#random;
+    const voters = this.#voters();
+    const intact = this.#hosts.filter((host) => voters.includes(host.member?.id ?? 0n) && !this.#unhealed.has(host));
+    const hasLostWal = [...this.#unhealed.values()].some(({ damagedAfter }) => damagedAfter !== undefined);
+    if (intact.length < 2 || this.#needsOperator || hasLostWal || this.#damagedMs.size >= maxRepairs) return;
+    const host = pick(random, intact);
+    const member = host.member as SimMember;
+    if (random.below(4) === 0) {
+      if (this.#unhealed.size > 0 || voters.length < 3 || !mayLose(host) || !this.#hasCredential(host)) return;
+      host.crash();
+      if (corruptWal(member, random)) this.#record(host, member);
+      host.start();
+      return;
+    }
+    const count = pick(random, [1, 1, 1, 2, intact.length]);
+    for (const each of [host, ...intact.filter((other) => other !== host)].slice(0, count)) {
+      each.member?.image.leaseKeys.set(badKey, Buffer.alloc(4));
+      each.isDiskSmall = random.below(6) === 0;
+      this.#needsOperator ||= !this.#hasCredential(each);
+      this.#record(each, each.member as SimMember);
+    }
+    this.#needsOperator ||= 2 * this.#unhealed.size >= voters.length || this.#damagedMs.size > maxRepairs;
+    if (voters.length === 2) note("one of two voters damaged");
+    if (count === voters.length) note("all members damaged");
+    else if (this.#unhealed.size === 2) note("two members damaged");
+  }
+
+  #record(host: SimHost, member: SimMember): void {
+    this.#damagedMs.set(member, this.#world.scheduler.nowMs);
+    this.#unhealed.set(host, member);
+  }
+
+  onLog(host: SimHost, message: string, reason: string): void {
+    const { note, scheduler } = this.#world;
+    if (reason.includes("free disk space")) note("repair waited for disk space");
+    if (reason.includes("being repaired")) note("repair waited for another");
+    if (message.includes("asking the cluster to repair") && !this.#askedMs.has(host))
+      this.#askedMs.set(host, scheduler.nowMs);
+    if (message.startsWith("granted the repair")) this.#checkGrant(host);
+  }
+
+  /** Damage that is older than every request must have been found by the scrubs that precede a grant. */
+  #checkGrant(leader: SimHost): void {
+    const askedMs = Math.min(...this.#askedMs.values());
+    const isKnownBad = (member: SimMember | undefined): boolean =>
+      member === undefined || member.isGone || (hasBadRow(member) && (this.#damagedMs.get(member) ?? 0) < askedMs);
+    const voters = leader.member?.core?.replica.raftStatus().confState.voters ?? [];
+    const good = voters.filter((id) => !isKnownBad(this.#world.members.get(id)));
+    if (isKnownBad(leader.member) || 2 * good.length <= voters.length)
+      this.#fail(`a repair was granted with ${good.length} intact voters of ${voters.length}`);
+  }
+
+  /** Call when a host begins to move its data. */
+  onSetAside(host: SimHost): void {
+    if (host.isDiskSmall) this.#fail(`${host.config.name} set its data aside without free space`);
+    this.#dropPromoted();
+    if ([...this.#rejoining].some((other) => other !== host)) this.#fail("two members are repaired at the same time");
+    this.#rejoining.add(host);
+    this.#askedMs.delete(host);
+  }
+
+  #isPromoted({ member }: SimHost): boolean {
+    const hasApplied = ({ core }: SimMember) =>
+      core?.replica.machine.members.get(member?.id ?? 0n)?.isLearner === false;
+    return running(this.#world).some(hasApplied);
+  }
+
+  #dropPromoted(): void {
+    for (const host of this.#rejoining) {
+      if (host.member === this.#unhealed.get(host) || !this.#isPromoted(host)) continue;
+      this.#world.note("member repaired");
+      this.#rejoining.delete(host);
+      this.#unhealed.delete(host);
+    }
+  }
+
+  /** Checks the invariants, and plays the operator. */
+  poll(): void {
+    const { members, scheduler, isFaultPhase } = this.#world;
+    this.#dropPromoted();
+    for (const member of members.values())
+      if (hasBadRow(member) && !this.wasDamaged(member)) this.#fail(`a corrupt row has spread to member ${member.id}`);
+    for (const host of this.#rejoining) {
+      if (host.member === undefined || host.member.disk.list(memberDir).includes(setAsideName)) continue;
+      this.#fail(`${host.config.name} deleted its old data before its promotion`);
+    }
+    // A snapshot removes the row, and a flip in the WAL may be harmless.
+    for (const [host, member] of this.#unhealed) {
+      const isIntact = !hasBadRow(member) && member.damagedAfter === undefined;
+      if (host.member === member && member.life?.isServing && isIntact) this.#unhealed.delete(host);
+    }
+    if (isFaultPhase()) return;
+    this.#recoveryMs ??= scheduler.nowMs;
+    for (const host of this.#hosts) host.isDiskSmall = false;
+    if (this.#needsOperator && scheduler.nowMs > this.#recoveryMs + operatorDelayMs) this.#undoDamage();
+  }
+
+  /** Stands for an operator who mends the disks. That works only because the data is still in place. */
+  #undoDamage(): void {
+    for (const member of this.#damagedMs.keys()) member.image.leaseKeys.delete(badKey);
+    for (const host of this.#hosts) if (host.liftQuarantine()) this.#world.note("operator lifted a quarantine");
+    const replica = leaderOf(this.#world)?.core?.replica;
+    for (const { memberId } of replica?.machine.alarms.list() ?? [])
+      replica?.maintenance.disarmCorruptAlarm(memberId).catch(() => undefined);
+  }
+
+  /** Describes the first way in which the cluster has not healed yet. */
+  missing(): string | undefined {
+    const [host] = this.#unhealed.keys();
+    if (host !== undefined) return `${host.config.name} has not been repaired`;
+    if (running(this.#world).some(({ core }) => core?.replica.machine.alarms.isRaised("corrupt")))
+      return "the CORRUPT alarm is raised";
+    const keeping = this.#hosts.find(({ member }) => member?.disk.list(memberDir).includes(setAsideName));
+    return keeping && `${keeping.config.name} has not deleted its old data`;
+  }
+}

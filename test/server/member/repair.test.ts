@@ -1,0 +1,107 @@
+// Repairs of members in this process, on real LMDB and sockets, and the files that a repair relies on.
+import assert from "node:assert/strict";
+import { existsSync, readFileSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { test } from "node:test";
+import { connect } from "../../../sdk/index.ts";
+import { resolveConfig } from "../../../server/cli/serve/resolve-config.ts";
+import { removeSetAside, resumeSetAside, setAside } from "../../../server/datadir/set-aside.ts";
+import { type Logger, silentLogger } from "../../../server/lib/logger.ts";
+import { createRandom } from "../../../server/lib/random.ts";
+import { type OpenMember, startMember } from "../../../server/server.ts";
+import { MemoryDisk } from "../../../server/testing/memory-disk.ts";
+import { startLocalMember } from "../../support/local-member.ts";
+import { type MemberSpec, memberFlags, planMembers } from "../../support/members.ts";
+import { tempDir } from "../../support/temp-dir.ts";
+import { waitFor } from "../../support/wait.ts";
+
+async function start(spec: MemberSpec, logger: Logger): Promise<OpenMember> {
+  const flags = [...memberFlags(spec), "--heartbeat-interval=30", "--election-timeout=300", "--rejoin-file=none"];
+  const resolved = await resolveConfig(flags, {});
+  assert(resolved.kind === "config");
+  const onFailed = (error: unknown): never => assert.fail(error as Error);
+  return (await startMember(resolved.config.member, { logger, onFailed })) as OpenMember;
+}
+
+const loggerTo = (messages: string[]): Logger => ({
+  log: (_level, message) => void messages.push(message),
+  child: () => loggerTo(messages),
+});
+
+test("a member whose writes diverge replaces itself without a restart or an alarm", async (t) => {
+  const specs = await planMembers(tempDir(t), 3);
+  const messages: string[] = [];
+  const members = await Promise.all(specs.map((spec) => start(spec, loggerTo(messages))));
+  t.after(() => Promise.all(members.map((member) => member.close())));
+  const [victim, other] = members as [OpenMember, OpenMember];
+  const { memberId } = victim;
+  await using client = await connect({ endpoints: [specs[1]!.clientUrl] });
+  await client.kv.put("key", "first");
+  await waitFor("the member has a credential", () => {
+    const { settings, mvcc } = victim.replica.machine;
+    return settings.list("membership/credential/").length === 3 && mvcc.current("key") !== undefined;
+  });
+  // No checksum shows this, but the next put creates the key on this member and changes it on the others.
+  victim.replica.machine.mvcc.backend.remove("current", "key");
+  await client.kv.put("key", "second");
+  await waitFor(
+    "the repair is complete",
+    () => messages.some((message) => message.startsWith("deleted the data")),
+    60_000,
+  );
+  await waitFor("the member has started", () => victim.memberId !== memberId);
+  assert.equal(other.replica.machine.members.get(memberId), undefined);
+  assert.equal(victim.replica.machine.mvcc.current("key")?.version, 2);
+  assert(!messages.includes("alarm raised"));
+  assert(!existsSync(join(specs[0].dataDir, "member", "previous")));
+  const metrics = await (await fetch(`${specs[1]!.clientUrl}/metrics`)).text();
+  assert.match(metrics, /^quorate_member_repair_timestamp_seconds\{member="m1"\} 1\d{9}/m);
+});
+
+test("a member verifies its store before it serves only after three crashes in a row", async (t) => {
+  const dataDir = tempDir(t);
+  const member = await startLocalMember(dataDir, undefined, [], silentLogger);
+  await using client = await connect({ endpoints: [...member.clientUrls] });
+  await client.kv.put("key", "a value that is never read");
+  await client.close();
+  await member.close();
+  const path = join(dataDir, "member", "store", "gen-1", "data.mdb");
+  writeFileSync(path, readFileSync(path, "latin1").replaceAll("never read", "never reed"), "latin1");
+  for (const crashes of [2, 3]) {
+    for (let run = 1; run <= crashes; run++) writeFileSync(join(dataDir, "member", `run-${run}`), "");
+    const messages: string[] = [];
+    await using _ = await startLocalMember(dataDir, undefined, [], loggerTo(messages));
+    assert.equal(messages.includes("found a corrupt record in the store"), crashes === 3);
+  }
+  assert(!existsSync(join(dataDir, "member", "run-1")), "a shutdown resets the count");
+});
+
+test("a power loss at any step of setting data aside loses no file, and leaves all or none in place", async () => {
+  const data = ["/m/identity.json", "/m/quarantine.json", "/m/store/data.mdb", "/w/000000000001.log", "/w/owner.json"];
+  const kept = ["/m/rejoin.json", "/m/holder/lock.mdb", "/w/unrelated"];
+  const pristine = new MemoryDisk({ random: createRandom(1) });
+  for (const path of [...data, ...kept]) {
+    pristine.makeDir(join(path, ".."));
+    await pristine.open(path, "create").close();
+  }
+  const has = (disk: MemoryDisk, path: string): boolean => {
+    const names = path.split("/").slice(1);
+    return names.every((name, depth) => disk.list(`/${names.slice(0, depth).join("/")}`).includes(name));
+  };
+  const asideOf = (path: string): string => path.replace(/^\/./, "$&/previous");
+  for (let seed = 0; seed < 100; seed++) {
+    let operations = seed % 10;
+    const random = createRandom(seed);
+    const schedule = (_: unknown, complete: () => void): void => void (operations-- > 0 && queueMicrotask(complete));
+    const before = pristine.copy({ random, schedule });
+    await Promise.race([setAside({ disk: before, dir: "/m", walDir: "/w" }), new Promise(setImmediate)]);
+    const dirs = { disk: before.crash({ random }), dir: "/m", walDir: "/w" };
+    await resumeSetAside(dirs);
+    const isMoved = !has(dirs.disk, data[0]!);
+    assert(isMoved || seed % 10 < 2, "the marker is durable after two operations");
+    for (const path of data)
+      assert.deepEqual([has(dirs.disk, path), has(dirs.disk, asideOf(path))], [!isMoved, isMoved], path);
+    assert.equal(await removeSetAside(dirs), isMoved);
+    for (const path of kept) assert(has(dirs.disk, path), path);
+  }
+});
