@@ -208,28 +208,31 @@ export const memberScenarios: readonly Scenario[] = [
     },
   },
   {
-    title: "the data of the member at the first endpoint has diverged (alarm CORRUPT)",
+    title: "the member at the first endpoint has the alarm CORRUPT",
     async run(cluster) {
       const member = cluster.member("m1");
-      await corrupt(cluster, member, undetectedMask);
-      cluster.start(member, "--corrupt-check-time=1s");
+      await using client = await cluster.connect([member]);
+      const { header } = await client.kv.put("victim", victimValue);
+      await client.maintenance.raiseAlarm({ memberId: header.memberId, alarm: "CORRUPT" });
       await replace(cluster, (await cluster.diagnose(["store.corruptRejoin"]))("store.corruptRejoin"));
       await cluster.assertHealthy();
-      await using client = await cluster.connect([member]);
       assert.equal((await client.kv.get("victim"))?.value, victimValue);
     },
   },
-  {
-    title: "a member exits because of a corrupt record",
-    async run(cluster) {
-      const member = cluster.member("m3");
-      await corrupt(cluster, member, [1]);
-      cluster.start(member, "--corrupt-check-time=1s");
-      await member.process?.closed;
-      assert.match(member.process!.stderr, /corrupt record/);
-      await replace(cluster, (await cluster.diagnose(memberDown(cluster)))("member.rejoin"));
-    },
-  },
+  ...Object.entries({ "has diverged": undetectedMask, "has a corrupt record": [1] }).map(
+    ([problem, mask]): Scenario => ({
+      title: `the data of a member ${problem}, and the member repairs itself`,
+      async run(cluster) {
+        const member = cluster.member("m3");
+        await corrupt(cluster, member, mask);
+        cluster.start(member, "--corrupt-check-time=1s");
+        await member.process?.waitForOutput("deleted the data that was set aside", 120_000);
+        assert.equal((await cluster.diagnose(["store.repaired"]))("store.repaired").values["member"], "m3");
+        await using client = await cluster.connect([member]);
+        assert.equal((await client.kv.get("victim"))?.value, victimValue);
+      },
+    }),
+  ),
   {
     title: "the quorum is lost, and the survivor was restarted",
     async run(cluster) {

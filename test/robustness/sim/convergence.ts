@@ -105,7 +105,9 @@ export class Convergence {
     // Nor can it while its commit index is stuck because followers are catching up or its store is blocking apply.
     const isStuck = (commit < lastIndex && commit === this.#commit) || (leader?.waitingToApply ?? 0) > 0;
     this.#commit = commit;
-    if (id !== this.#leader || isStuck) this.#stableSince = id === undefined ? undefined : this.#world.scheduler.nowMs;
+    // As in etcd, the CORRUPT alarm rejects expiries.
+    const isBlocked = machine?.alarms.isRaised("corrupt") === true;
+    if (id !== this.#leader || isStuck || isBlocked) this.#stableSince = id === undefined ? undefined : this.#world.scheduler.nowMs;
     this.#leader = id;
   }
 

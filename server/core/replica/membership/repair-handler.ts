@@ -29,8 +29,8 @@ const maxRecords = 10;
 const maxNameLength = 100;
 /** A member that asks again later needs a new examination. */
 const grantValidMs = 60_000;
-/** Delay after an examination that has failed, because each one reads the stores of all members. */
-const retryMs = 5000;
+/** The delay after a failed examination. Each one reads the stores of all members, so they rest most of the time. */
+const retry = { minMs: 5000, timesDuration: 4 } as const;
 /** For the WAL, and for the reserve that loading a snapshot leaves. */
 const extraBytes = 256 * 2 ** 20;
 
@@ -98,10 +98,11 @@ export class RepairHandler {
   async #examine(member: Member): Promise<void> {
     const { clock, signal } = this.#options;
     this.#examination = "the other members are verifying their data";
+    const startedMs = clock.nowMs();
     const problem = await this.#grantIfHealthy(member).catch((error: Error) => error.message);
     if (problem !== undefined) {
       this.#examination = `the other members failed to verify their data: ${problem}`;
-      await sleep(clock, retryMs, signal);
+      await sleep(clock, Math.max(retry.minMs, retry.timesDuration * (clock.nowMs() - startedMs)), signal);
     }
     this.#examination = undefined;
   }
