@@ -301,6 +301,7 @@ async function buildInDirs(
   const clientUrls = config.advertiseClientUrls.length > 0 ? config.advertiseClientUrls : urls.clientUrls;
   const { directoryId } = core.peerVerifier.identity;
   await publish(replica, { id: memberId, name: config.name, clientUrls, directoryId }, { randomId, clock, logger });
+  forgetCrashesWhenStable(context, dirs);
   startScaleDown(context, core, removal.signal);
   const close = () => parts.close();
   return { memberId, clusterId, ...urls, joinToken, replica, close, [Symbol.asyncDispose]: close };
@@ -390,8 +391,8 @@ async function identify(context: MemberContext, dirs: MemberDirs): Promise<Membe
 }
 
 /** Counts this run. After repeated crashes, verifies the store's file before LMDB opens it, and returns true. */
-async function checkAfterCrashes({ env, logger, parts }: MemberContext, { dir }: MemberDirs): Promise<boolean> {
-  const { disk, clock } = env;
+async function checkAfterCrashes({ env, logger }: MemberContext, { dir }: MemberDirs): Promise<boolean> {
+  const { disk } = env;
   const hasCrashed = hasCrashedRepeatedly(disk, dir);
   if (hasCrashed) {
     logger.log("warn", "this member has crashed repeatedly; verifying its store before it serves");
@@ -400,12 +401,16 @@ async function checkAfterCrashes({ env, logger, parts }: MemberContext, { dir }:
     forgetCrashes(disk, dir);
   }
   await countRun(disk, dir);
+  return hasCrashed;
+}
+
+/** Call once the member has started. A start that fails counts as a crash, because a corrupt file may be its cause. */
+function forgetCrashesWhenStable({ env: { disk, clock }, parts }: MemberContext, { dir }: MemberDirs): void {
   const timer = clock.setTimer(stableRunMs, () => forgetCrashes(disk, dir));
   parts.add(() => {
     timer.cancel();
     forgetCrashes(disk, dir);
   });
-  return hasCrashed;
 }
 
 /** A corrupt member that the others need for a quorum goes on to serve, with the CORRUPT alarm. */

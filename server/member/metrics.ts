@@ -103,6 +103,7 @@ export function describeMember(
   metrics.gauge("quorate_max_feature_version").set(acceptedFeatureVersions(config).max);
   metrics.gauge("etcd_server_id", { server_id: identity.memberId.toString(16) }).set(1);
   metrics.gauge("etcd_server_quota_backend_bytes").set(config.quotaBytes);
+  metrics.gauge("quorate_member_repair_timestamp_seconds", { member: config.name }).set(0);
   describeFeatureGates(metrics, config);
   describeKnownPeers(metrics, replica);
   const { machine } = replica;

@@ -20,11 +20,11 @@ export async function startLocalMember(
   return startMember(resolved.config.member, { logger, onFailed });
 }
 
-/** Serializes a directory tree, for detecting changes. Lock files and the preallocated WAL segment are omitted. */
+/** Serializes a directory tree, for detecting changes. Lock files, run markers and the preallocated WAL segment are omitted. */
 export function contentOf(dir: string): string {
   const names = readdirSync(dir, { recursive: true }) as string[];
   return names
-    .filter((name) => !/(^|\/)(holder(\/.*)?|lock\.mdb|spare\.tmp)$/.test(name))
+    .filter((name) => !/(^|\/)(holder(\/.*)?|lock\.mdb|spare\.tmp|run-\d+)$/.test(name))
     .sort()
     .map((name) => {
       const path = join(dir, name);

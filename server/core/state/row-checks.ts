@@ -61,34 +61,36 @@ function checkRowAfter(prefixChecksum: number, table: TableName, key: ByteString
   }
 }
 
-/** All tables, in the order that {@link verifiedChunks} needs: prefixes precede the keys that use them. */
+/** All tables, in the order that {@link DumpCheck} needs: prefixes precede the keys that use them. */
 export const verifiableTables: readonly TableName[] = [...new Set<TableName>(["prefixParents", ...tableNames])];
 
-/**
- * Passes on the chunks of a dump of {@link verifiableTables}, each after verifying the checksums and order of its rows.
- * @throws CorruptRecordError
- */
-export async function* verifiedChunks(chunks: AsyncIterable<Uint8Array>): AsyncIterable<Uint8Array> {
+/** Verifies the checksums and the order of the rows in a dump of {@link verifiableTables}. */
+export class DumpCheck {
   /** By prefix ID. A prefix has a higher ID than its parent. */
-  const prefixChecksums = new Map<number, number>();
-  const checksumOf = (key: ByteString): number => prefixChecksums.get(uint48FromByteString(key, 0)) ?? 0;
-  let [lastTable, lastKey] = ["", ""];
-  for await (const chunk of chunks) {
+  readonly #prefixChecksums = new Map<number, number>();
+  #lastTable: TableName | undefined;
+  #lastKey: ByteString = "";
+
+  /** @throws CorruptRecordError */
+  add(chunk: Uint8Array): void {
     const row = { bytes: asBuffer(chunk), at: 0, length: 0 };
     for (let at = 0; at < chunk.length; at = row.at + row.length) {
       const table = tableNames[chunk[at] as number] as TableName;
       row.at = at + changeHeadBytes + keyLengthAt(chunk, at);
       row.length = valueLengthAt(chunk, at);
       const key = byteStringFrom(row.bytes, at + changeHeadBytes, row.at);
-      if (table === lastTable && key <= lastKey) throw new CorruptRecordError(table, key);
-      lastTable = table;
-      lastKey = key;
-      checkRowAfter(hasPrefixId(table) ? checksumOf(key) : 0, table, key, row);
+      if (table === this.#lastTable && key <= this.#lastKey) throw new CorruptRecordError(table, key);
+      this.#lastTable = table;
+      this.#lastKey = key;
+      checkRowAfter(hasPrefixId(table) ? this.#prefixChecksumOf(key) : 0, table, key, row);
       if (table !== "prefixParents") continue;
       const parentAndSegment = decodePrefixRow(table, key, chunk.subarray(row.at, row.at + row.length));
-      const checksum = crc32OfByteString(parentAndSegment.slice(numberBytes), checksumOf(parentAndSegment));
-      prefixChecksums.set(uint48FromByteString(key, 0), checksum);
+      const checksum = crc32OfByteString(parentAndSegment.slice(numberBytes), this.#prefixChecksumOf(parentAndSegment));
+      this.#prefixChecksums.set(uint48FromByteString(key, 0), checksum);
     }
-    yield chunk;
+  }
+
+  #prefixChecksumOf(key: ByteString): number {
+    return this.#prefixChecksums.get(uint48FromByteString(key, 0)) ?? 0;
   }
 }

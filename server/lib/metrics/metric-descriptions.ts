@@ -195,7 +195,7 @@ export const descriptions: { readonly [name: string]: Description } = {
   },
   quorate_member_repair_timestamp_seconds: {
     kind: "gauge",
-    help: "Unix time at which the cluster last granted the repair of a corrupt member, by the member's name.",
+    help: "Unix time at which the cluster last granted the repair of a corrupt member, by the member's name; 0 for never.",
     labels: ["member"],
   },
   quorate_member_moved: {

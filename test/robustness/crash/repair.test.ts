@@ -1,21 +1,24 @@
 // Flips bits in the files of real members under traffic. Each member must heal without a command, and give no wrong
-// answer. The positions are random and never printed, because some of them crash LMDB.
+// answer. The positions are never printed, because some of them crash LMDB.
 import assert from "node:assert/strict";
-import { randomInt } from "node:crypto";
 import { closeSync, openSync, readdirSync, readFileSync, statSync, writeSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { QuorateError } from "../../../sdk/index.ts";
 import { currentGeneration } from "../../../server/core/storage/generations.ts";
 import { segmentDataStart } from "../../../server/core/wal/segment.ts";
+import { createRandom } from "../../../server/lib/random.ts";
 import { iterations } from "../../support/iterations.ts";
+import { searchSeed } from "../../support/seed.ts";
 import { readyText } from "../../support/server-under-test.ts";
 import { tempDir } from "../../support/temp-dir.ts";
 import { waitFor } from "../../support/wait.ts";
 import { RepairCluster, sampleKeys, sampleValueOf } from "./repair-cluster.ts";
 
+const random = createRandom(searchSeed());
+
 function flip(path: string, offsets: readonly number[]): void {
-  const [bytes, mask] = [readFileSync(path), 1 << randomInt(8)];
+  const [bytes, mask] = [readFileSync(path), 1 << random.below(8)];
   const descriptor = openSync(path, "r+");
   for (const at of offsets) writeSync(descriptor, Buffer.of(bytes[at]! ^ mask), 0, 1, at);
   closeSync(descriptor);
@@ -33,13 +36,13 @@ type Damage = (cluster: RepairCluster, index: number) => Promise<boolean>;
 const inRow =
   (textOf: (key: string) => string): Damage =>
   async (cluster, index) => {
-    const key = sampleKeys[randomInt(sampleKeys.length)]!;
+    const key = sampleKeys[random.below(sampleKeys.length)]!;
     const [path, text] = [storeOf(cluster, index), textOf(key)];
     // A restart flushes the rows.
     await cluster.holdDown(index, "SIGTERM");
     await cluster.launch(index).waitForOutput(readyText);
     const client = await cluster.connect([index]);
-    const [file, offset] = [readFileSync(path, "latin1"), randomInt(text.length)];
+    const [file, offset] = [readFileSync(path, "latin1"), random.below(text.length)];
     flip(
       path,
       [...file.matchAll(new RegExp(text, "g"))].map((match) => match.index + offset),
@@ -61,7 +64,7 @@ const whileStopped =
 const inFile = (pathOf: (cluster: RepairCluster, index: number) => string, needsRepair = true): Damage =>
   whileStopped((cluster, index) => {
     const path = pathOf(cluster, index);
-    flip(path, [randomInt(statSync(path).size)]);
+    flip(path, [random.below(statSync(path).size)]);
     return needsRepair;
   });
 const inMemberFile = (name: string, needsRepair = true): Damage =>
@@ -71,7 +74,7 @@ const inMemberFile = (name: string, needsRepair = true): Damage =>
 const anywhereInStore: Damage = async (cluster, index) => {
   const path = storeOf(cluster, index);
   await cluster.holdDown(index, "SIGTERM");
-  flip(path, [randomInt(statSync(path).size)]);
+  flip(path, [random.below(statSync(path).size)]);
   for (let crashes = 0; crashes < 3; crashes++) {
     cluster.launch(index);
     await waitFor("the member serves", () => cluster.processes[index]!.at(-1)!.output.includes(readyText), 180_000);
@@ -88,7 +91,7 @@ const damages: Record<string, Damage> = {
     const dir = cluster.walDir(index);
     const path = join(dir, readdirSync(dir).find((name) => name.endsWith(".log"))!);
     // The segment of a member that has just rejoined is almost empty, but has its first frame.
-    flip(path, [segmentDataStart + randomInt(16)]);
+    flip(path, [segmentDataStart + random.below(16)]);
     return true;
   }),
   "identity.json": inMemberFile("identity.json"),
@@ -106,7 +109,7 @@ for (let round = 0; round < iterations(3, 10); round++) {
   test(`cluster ${round} heals from a flipped bit in ${chosen.join(", then in ")}`, async (t) => {
     await using cluster = await RepairCluster.start(tempDir(t), round % 2 === 1);
     for (const kind of chosen) {
-      const index = randomInt(3);
+      const index = random.below(3);
       const [before, startedMs] = [repairsOf(cluster, index), performance.now()];
       const needsRepair = await damages[kind]!(cluster, index);
       if (needsRepair)

@@ -53,6 +53,7 @@ export class DoctorCluster implements AsyncDisposable {
   readonly dir = this.#pki.folder;
   readonly #options: DoctorClusterOptions;
   #ca!: Authority;
+  wasRepaired = false;
   #writes = 0;
 
   private constructor(options: DoctorClusterOptions) {
@@ -228,7 +229,7 @@ export class DoctorCluster implements AsyncDisposable {
 
   /** Checks that the doctor has no complaint, that no write was lost, and that every member accepts writes. */
   async assertHealthy(): Promise<void> {
-    await this.diagnose(this.members.length === 1 ? ["quorum.single"] : []);
+    await this.diagnose(this.members.length === 1 ? ["quorum.single"] : this.wasRepaired ? ["store.repaired"] : []);
     for (const member of this.members) {
       await using client = await this.connect([member]);
       assert.equal((await client.kv.get("writes"))?.value, String(this.#writes));

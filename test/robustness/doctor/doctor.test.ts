@@ -5,7 +5,7 @@ import { isLongRun } from "../../support/iterations.ts";
 import { requires } from "../../support/requirements.ts";
 import { DataVolume } from "../chaos/cluster/data-volume.ts";
 import { testManagedCluster } from "./managed-cluster.ts";
-import { memberScenarios } from "./member-scenarios.ts";
+import { memberScenarios, repairScenarios } from "./member-scenarios.ts";
 import { describeScenarios, quoted } from "./scenario.ts";
 import {
   diskScenario,
@@ -23,6 +23,7 @@ const noMaintenance = ["--auto-compaction-retention=0", "--auto-defrag=false", "
 // The clusters run concurrently, because scenarios mostly wait for timeouts.
 describe("quorate doctor", { concurrency: 3 }, () => {
   describeScenarios("default settings", {}, [...memberScenarios, staleBackupScenario]);
+  describeScenarios("corruption", {}, repairScenarios);
   describeScenarios("no automatic maintenance", { flags: () => [smallQuota, ...noMaintenance] }, [
     ...tlsScenarios,
     ...quotaScenarios,

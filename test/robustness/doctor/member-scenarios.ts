@@ -219,20 +219,6 @@ export const memberScenarios: readonly Scenario[] = [
       assert.equal((await client.kv.get("victim"))?.value, victimValue);
     },
   },
-  ...Object.entries({ "has diverged": undetectedMask, "has a corrupt record": [1] }).map(
-    ([problem, mask]): Scenario => ({
-      title: `the data of a member ${problem}, and the member repairs itself`,
-      async run(cluster) {
-        const member = cluster.member("m3");
-        await corrupt(cluster, member, mask);
-        cluster.start(member, "--corrupt-check-time=1s");
-        await member.process?.waitForOutput("deleted the data that was set aside", 120_000);
-        assert.equal((await cluster.diagnose(["store.repaired"]))("store.repaired").values["member"], "m3");
-        await using client = await cluster.connect([member]);
-        assert.equal((await client.kv.get("victim"))?.value, victimValue);
-      },
-    }),
-  ),
   {
     title: "the quorum is lost, and the survivor was restarted",
     async run(cluster) {
@@ -278,3 +264,23 @@ export const memberScenarios: readonly Scenario[] = [
     },
   },
 ];
+
+/** They need a cluster of their own, because doctor reports a repair for a day. */
+export const repairScenarios: readonly Scenario[] = Object.entries({
+  "has diverged": undetectedMask,
+  "has a corrupt record": [1],
+}).map(
+  ([problem, mask]): Scenario => ({
+    title: `the data of a member ${problem}, and the member repairs itself`,
+    async run(cluster) {
+      const member = cluster.member("m3");
+      await corrupt(cluster, member, mask);
+      cluster.start(member, "--corrupt-check-time=1s");
+      await member.process?.waitForOutput("deleted the data that was set aside", 120_000);
+      cluster.wasRepaired = true;
+      assert.equal((await cluster.diagnose(["store.repaired"]))("store.repaired").values["member"], "m3");
+      await using client = await cluster.connect([member]);
+      assert.equal((await client.kv.get("victim"))?.value, victimValue);
+    },
+  }),
+);

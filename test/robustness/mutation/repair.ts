@@ -23,8 +23,8 @@ export const repairMutants: readonly Mutant[] = [
     name: "repair/snapshot-unverified",
     description: "A snapshot spreads a corrupt row.",
     file: "server/core/replica/snapshot/snapshotter.ts",
-    line: "yield* verifiedChunks(dump.chunks());",
-    broken: "yield* dump.chunks();",
+    line: "check.add(chunk);",
+    broken: "",
   },
   {
     name: "repair/outvoted-by-another-build",

@@ -11,7 +11,7 @@ import type { Counter, Histogram, Metrics } from "../../../lib/metrics/metrics.t
 import { sleep } from "../../../lib/sleep.ts";
 import type { SnapshotMessage } from "../../raft/message.ts";
 import type { MemberId, SnapshotMeta } from "../../raft/types.ts";
-import { verifiableTables, verifiedChunks } from "../../state/row-checks.ts";
+import { DumpCheck, verifiableTables } from "../../state/row-checks.ts";
 import { type Backend, StorageError, type TableDump, type WaitForCommandBoundary } from "../../storage/backend.ts";
 import type { TableName } from "../../storage/tables.ts";
 import type { IncomingSnapshot, SnapshotFile, SnapshotStore, SnapshotWriter } from "../../wal/snapshot-store.ts";
@@ -166,8 +166,12 @@ export class Snapshotter {
   }
 
   async *#verified(dump: TableDump): AsyncIterable<Uint8Array> {
+    const check = new DumpCheck();
     try {
-      yield* verifiedChunks(dump.chunks());
+      for await (const chunk of dump.chunks()) {
+        check.add(chunk);
+        yield chunk;
+      }
     } catch (error) {
       if (isCorruption(error)) this.#options.onCorruption(error);
       throw error;

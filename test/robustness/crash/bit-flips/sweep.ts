@@ -1,9 +1,10 @@
 // Flips one bit at a time in a real store, and compares every answer with that of the intact store.
-import { type ChildProcess, fork } from "node:child_process";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { createInterface } from "node:readline";
+import { fileURLToPath } from "node:url";
 import type { Random } from "../../../../server/lib/random.ts";
+import { launchNode, type TestProcess } from "../../../support/process.ts";
 import { createSampleStore } from "./sample-store.ts";
 import type { Report, Trial } from "./trial.ts";
 
@@ -20,22 +21,19 @@ const moments = ["closed", "read", "flush"] as const;
 const hangMs = 60_000;
 
 class TrialProcess {
-  readonly child: ChildProcess;
+  readonly process: TestProcess;
   readonly #lines: AsyncIterator<string>;
 
   constructor(pristine: string, dir: string) {
-    this.child = fork(new URL("trial.js", import.meta.url), [pristine, dir], {
-      stdio: ["ignore", "pipe", "ignore", "ipc"],
-      execArgv: [],
-    });
-    this.#lines = createInterface({ input: this.child.stdout! })[Symbol.asyncIterator]();
+    this.process = launchNode([fileURLToPath(new URL("trial.js", import.meta.url)), pristine, dir], { ipc: true });
+    this.#lines = createInterface({ input: this.process.child.stdout! })[Symbol.asyncIterator]();
   }
 
   /** Returns the first detail of each outcome. */
   async run(trial: Trial): Promise<Map<string, string>> {
     const seen = new Map<string, string>();
-    const timer = setTimeout(() => this.child.kill("SIGKILL"), hangMs);
-    this.child.send(trial);
+    const timer = setTimeout(() => this.process.signal("SIGKILL"), hangMs);
+    this.process.child.send(trial);
     for (;;) {
       const { done, value } = await this.#lines.next();
       const report = done ? { kind: "crashed", detail: "" } : (JSON.parse(value) as Report);
@@ -83,6 +81,6 @@ export async function sweep(
       await onResult({ ...trial, outcome, detail: seen.get(outcome) ?? "" }, damaged);
     }
   } finally {
-    runner?.child.kill("SIGKILL");
+    await runner?.process.kill();
   }
 }
