@@ -145,7 +145,8 @@ export interface ClientOptions {
     | undefined;
   /**
    * Retries of reads and of unprocessed writes. Defaults: 4 attempts, a `backoff` of 50 ms that grows to at most 1 s, and
-   * a `budget` of 0.1. An attempt does not count if its connection closes before the request is sent.
+   * a `budget` of 0.1. An attempt does not count if its connection closes before the request is sent. Moving to another
+   * member takes nothing from the budget.
    */
   readonly retry?: RetryOptions | undefined;
   /** The cluster's `--election-timeout`. The TTL of a session must be at least four times this value. Default 1 s. */

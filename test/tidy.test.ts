@@ -700,7 +700,6 @@ const classesPerCopy = [
   "LocalFailure",
   "ProxyFailure",
   "StreamedBody",
-  "UnacknowledgedFailure",
 ];
 
 test("the SDK and the recipes recognize the objects of another copy of the package", () => {

@@ -22,7 +22,6 @@ import {
   LocalFailure,
   type Progress,
   ProxyFailure,
-  UnacknowledgedFailure,
 } from "./grpc-status.ts";
 import { CallbackStream, firstResponse, type StreamCall, type StreamHandlers } from "./stream-call.ts";
 
@@ -289,7 +288,8 @@ export class Connection {
       if (waitedMs < deadAfterMs || checkSentMs - call.deliveredMs < deadAfterMs * minAckWaitShare) continue;
       const cause = `the member that the proxy chose did not respond within ${Math.round(waitedMs)} ms`;
       const remedy = "let the proxy check /readyz, so that it avoids that member";
-      call.end(new UnacknowledgedFailure(`call to ${this.address.url} failed: ${cause}; ${remedy}`));
+      const text = `call to ${this.address.url} failed: ${cause}; ${remedy}`;
+      call.end(new CallFailure(grpcStatus.unavailable, text, "sent"));
     }
   }
 

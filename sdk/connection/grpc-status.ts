@@ -50,13 +50,6 @@ export class LivenessFailure extends CallFailure {
   }
 }
 
-/** A proxy gave the call to a member that did not acknowledge it. The connection remains usable. */
-export class UnacknowledgedFailure extends CallFailure {
-  constructor(message: string) {
-    super(grpcStatus.unavailable, message, "sent");
-  }
-}
-
 /**
  * An HTTP/2 proxy failed the call itself, because it could not reach a member. The progress is `unsent` for a call
  * that was held back because of such a failure.
