@@ -116,6 +116,16 @@ export class WatchHub {
     return (this.#displaced.chunked?.bytes ?? 0) + (this.#behind.chunked?.bytes ?? 0);
   }
 
+  /** Whether the store has revisions that the hub has not received, as during an incremental delete. */
+  get isBehindStore(): boolean {
+    return this.#notifiedRevision < this.#source.currentRevision;
+  }
+
+  /** Whether watchers that were synced are replaying a large revision. */
+  get hasDisplacedWatchers(): boolean {
+    return this.#displaced.watchers.size > 0;
+  }
+
   get #unsyncedCount(): number {
     return this.#displaced.watchers.size + this.#behind.watchers.size;
   }
@@ -173,9 +183,9 @@ export class WatchHub {
     return version !== undefined && version.modRevision < startRevision;
   }
 
-  /** Queues a response that rejects a create request. */
+  /** Queues a response that rejects a create request. Like a confirmation, it has the store's revision. */
   reject(stream: WatchStream, reason: string): void {
-    const revision = this.#notifiedRevision;
+    const revision = Math.max(this.#notifiedRevision, this.#source.currentRevision);
     stream.push({ kind: "canceled", watchId: -1n, isCreation: true, revision, reason, compactRevision: 0 });
   }
 

@@ -2,7 +2,7 @@
 // also says how far this member may lag, so that a partitioned or stalled member cannot make a watch seem current, and
 // which of the stream's watchers are behind the member.
 import { ReplicaError } from "../../core/replica/errors.ts";
-import type { WatchCreate } from "../../core/watch/watch-hub.ts";
+import type { WatchCreate, WatchHub } from "../../core/watch/watch-hub.ts";
 import type { WatchStream } from "../../core/watch/watch-stream.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { raceTimeout } from "../../lib/sleep.ts";
@@ -22,13 +22,19 @@ export const isProbe = ({ startRevision, range }: WatchCreate): boolean =>
 const maxListedWatchers = 64;
 
 /**
- * Returns the end of the cancel reason for a probe that sets `progress_notify`. The response must be queued in the same
- * turn: every watcher that it does not list then has all events up to the response's revision queued before it.
+ * Returns the end of the cancel reason for a probe. The response must be queued in the same turn: every watcher that it
+ * does not list then has all events up to the response's revision queued before it.
+ *
+ * @param wantsIds False for a proxy, whose watch IDs are not its clients'. It learns only of delays that affect all watchers.
  */
-export function describeWatchersBehind(stream: WatchStream): string {
+export function describeWatchersBehind(hub: WatchHub, stream: WatchStream, wantsIds: boolean): string {
+  const all = "; watches behind: all";
+  // A read barrier waits for entries to be applied, but not for their events.
+  if (hub.isBehindStore) return all;
+  if (!wantsIds) return hub.hasDisplacedWatchers ? all : "";
   const ids: bigint[] = [];
   for (const { id, state } of stream.watchers.values()) {
-    if (state !== "synced" && ids.push(id) > maxListedWatchers) return "; watches behind: all";
+    if (state !== "synced" && ids.push(id) > maxListedWatchers) return all;
   }
   return `; watches behind: ${ids.length === 0 ? "none" : ids.join(",")}`;
 }

@@ -74,7 +74,8 @@ function serveStream(
   const createWatcher = (create: WatchCreate, denial: string | undefined): void => {
     if (stream.isClosed) return;
     if (denial !== undefined) {
-      hub.reject(stream, isProbe(create) && create.wantsProgress ? denial + describeWatchersBehind(stream) : denial);
+      const behind = isProbe(create) ? describeWatchersBehind(hub, stream, create.wantsProgress) : "";
+      hub.reject(stream, denial + behind);
       return;
     }
     hub.create(stream, create, account?.shareOfCaller(context.user, "watchers"));

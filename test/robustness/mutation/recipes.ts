@@ -476,6 +476,14 @@ export const recipeMutants: readonly RecipeMutant[] = [
     killedBy: ["../sdk/watch-liveness", "a member that is partitioned from its peers"],
   },
   {
+    name: "recipes/undelivered-events-current",
+    description: "A member reports its watchers as current while their events wait for an incremental delete.",
+    file: "server/services/grpc/watch-probe.ts",
+    line: "if (hub.isBehindStore) return all;",
+    broken: "",
+    killedBy: ["../sdk/member-lag", "mirrors report their age during a wide delete"],
+  },
+  {
     name: "recipes/proxy-answers-probe",
     description: "Behind etcd's gRPC proxy, probes do not reach a member.",
     file: "sdk/watch/watch-stream.ts",
