@@ -48,7 +48,7 @@ const texts: readonly {
   { text: "too many requests", code: "RESOURCE_EXHAUSTED", isDefinite: true, retryable: true },
   { text: "too many request bytes wait", code: "RESOURCE_EXHAUSTED", isDefinite: true, retryable: true },
   // A member or a proxy discarded the response after the request had been executed.
-  { text: "too many responses wait", code: "RESOURCE_EXHAUSTED", isDefinite: false },
+  { text: "too many responses wait", code: "RESOURCE_EXHAUSTED", isDefinite: false, retryable: true },
   { text: "trying to send message larger than max", code: "RESOURCE_EXHAUSTED", isDefinite: false },
   { text: "Received message larger than max", code: "RESOURCE_EXHAUSTED", isDefinite: false },
   { text: "invalid auth token", code: "UNAUTHENTICATED", isDefinite: true },

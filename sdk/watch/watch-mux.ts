@@ -5,6 +5,7 @@ import { kvMethods, watchMethod } from "../call/methods.ts";
 import { permissionsOfWatch } from "../call/required-permissions.ts";
 import { isTokenRejected, isTransient, toClientError } from "../call/server-errors.ts";
 import type { UnaryInvoker } from "../call/unary-invoker.ts";
+import type { Endpoint } from "../connection/endpoint.ts";
 import type { Ready } from "../connection/endpoint-pool.ts";
 import { CallFailure, grpcStatus, streamEnded } from "../connection/grpc-status.ts";
 import type { StreamCall } from "../connection/stream-call.ts";
@@ -31,6 +32,9 @@ interface OpenStream {
 const lingerMs = 1000;
 
 const restartBackoff = { initialMs: 50, maxMs: 1000 };
+/** Delay between moves to another member while watches wait for capacity. A move recreates all watches of the client. */
+const moveBackoff = { initialMs: 1000, maxMs: 30_000 };
+const maxFullEndpoints = 16;
 
 export class WatchMux {
   /** For how long evidence keeps a watch current. */
@@ -47,6 +51,9 @@ export class WatchMux {
   #stream: OpenStream | undefined;
   #isRunning = false;
   #failures = 0;
+  /** The endpoints that were left for lack of capacity since all watches last fitted, latest first. */
+  #fullEndpoints: readonly Endpoint[] = [];
+  #nextMoveMs = Number.NEGATIVE_INFINITY;
 
   constructor(invoker: UnaryInvoker, logger: Logger | undefined, connectTimeoutMs: number, times: LivenessTimes) {
     this.#invoker = invoker;
@@ -138,7 +145,9 @@ export class WatchMux {
         onProbeAnswered: (isLagging) => this.#liveness.onProbeAnswered(isLagging),
         onLeaderUnconfirmed: () => void ready.connection.checkLeader(),
       });
-      const ticker = repeat(clock, this.#liveness.tickMs, () => this.#checkLiveness(stream));
+      const ticker = repeat(clock, this.#liveness.tickMs, () => {
+        if (!this.#moveIfFull(stream)) this.#checkLiveness(stream);
+      });
       const stream: OpenStream = { call, ready, token, isVerified: false, watches, ticker };
       this.#stream = stream;
       for (const watcher of this.#attached) watches.add(watcher);
@@ -160,6 +169,21 @@ export class WatchMux {
       if (error instanceof CallFailure) return undefined;
       throw error;
     }
+  }
+
+  /** Leaves a member that has no capacity for all established watches. Returns whether it did. */
+  #moveIfFull(stream: OpenStream): boolean {
+    const { clock, random, pool } = this.#invoker;
+    const { watches, ready } = stream;
+    if (!watches.hasPostponed && watches.awaited === undefined) this.#fullEndpoints = [];
+    if (!watches.hasPostponed || clock.nowMs() < this.#nextMoveMs) return false;
+    this.#fullEndpoints = [ready.endpoint, ...this.#fullEndpoints].slice(0, maxFullEndpoints);
+    this.#nextMoveMs = clock.nowMs() + backoffMs(moveBackoff, this.#fullEndpoints.length, random);
+    const failure = new CallFailure(grpcStatus.unavailable, "the member has no capacity for all watches", "answered");
+    // The pool would otherwise return to a preferred endpoint before it has tried the others.
+    for (const endpoint of this.#fullEndpoints.slice(1, pool.endpoints.length - 1)) pool.fail(endpoint, failure);
+    this.#onEnd(failure, stream);
+    return true;
   }
 
   #checkLiveness(stream: OpenStream): void {
@@ -262,9 +286,16 @@ export class WatchMux {
       this.#onEnd(failure, stream);
       return;
     }
-    this.detach(watcher);
     const { url } = stream.ready.endpoint.address;
-    watcher.onFailed(toClientError(failure, "read", url, () => permissionsOfWatch(watcher.createRequest())));
+    const error = toClientError(failure, "read", url, () => permissionsOfWatch(watcher.createRequest()));
+    // Only a new watch is rejected for lack of capacity. An established one must survive the loss of its member.
+    if (error.retryable && watcher.isEstablished()) {
+      stream.watches.postpone(watcher);
+      watcher.onInterrupted();
+      return;
+    }
+    this.detach(watcher);
+    watcher.onFailed(error);
   }
 
   /** Whether the token was rejected and can be replaced. The rejection of a fixed token is final. */

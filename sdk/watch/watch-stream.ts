@@ -15,7 +15,9 @@ export interface MuxWatcher {
   createRequest(): Omit<WatchCreateRequest, "watchId" | "fragment">;
   /** The member has confirmed the watch. `revision` is the member's current revision. */
   onCreated(revision: bigint): void;
-  /** The stream failed. The watch stays attached and is recreated on the next stream. */
+  /** Whether any member has ever confirmed the watch. */
+  isEstablished(): boolean;
+  /** The stream failed, or its member has no capacity for the watch. The watch stays attached and is recreated. */
   onInterrupted(): void;
   /** Receives the events of complete revisions, in order. */
   onEvents(events: readonly Event[], header: Header): void;
@@ -82,6 +84,8 @@ export class WatchStream {
   readonly #catchUp = new CatchUp(() => this.#sendProgressRequest());
   /** Watches whose create request has not been sent, oldest first. */
   readonly #waiting = new Set<MuxWatcher>();
+  /** Watches for which the member had no capacity, oldest first. */
+  readonly #postponed = new Set<MuxWatcher>();
   readonly #watches = new Map<MuxWatcher, StreamWatch>();
   readonly #byId = new Map<bigint, StreamWatch>();
   /** Create requests without a response, oldest first, including those of watches that were removed. */
@@ -121,9 +125,27 @@ export class WatchStream {
     this.#sendCreates();
   }
 
+  get hasPostponed(): boolean {
+    return this.#postponed.size > 0;
+  }
+
+  /** Creates a rejected watch again later. One is tried with each probe, and two more with each confirmation. */
+  postpone(watcher: MuxWatcher): void {
+    this.#postponed.add(watcher);
+  }
+
+  #retryPostponed(count: number): void {
+    for (const watcher of this.#postponed) {
+      if (count-- === 0) return;
+      this.#postponed.delete(watcher);
+      this.#waiting.add(watcher);
+    }
+  }
+
   /** Cancels the watch. If the member has yet to confirm it, that happens when it does. */
   remove(watcher: MuxWatcher): void {
     this.#waiting.delete(watcher);
+    this.#postponed.delete(watcher);
     const confirmed = this.#forget(watcher);
     if (confirmed !== undefined) this.#cancel(confirmed.id);
   }
@@ -211,6 +233,7 @@ export class WatchStream {
     if (request.isProbe) this.#onProbeResponse(request, response);
     else if (!response.canceled) this.#onConfirmed(request, response);
     else if (this.#watches.get(request.watcher) === request) this.#onWatchResponse(request, response);
+    if (request.isProbe || !response.canceled) this.#retryPostponed(request.isProbe ? 1 : 2);
     this.#sendCreates();
   }
 

@@ -88,6 +88,7 @@ export class Watch<T = string> implements AsyncIterableIterator<WatchBatch<T>>, 
   #listing = 0;
   #phase: Phase = { kind: "watching" };
   readonly #staleness: Staleness;
+  #isEstablished = false;
   #isRef: boolean;
   #arrival: Deferred<void> | undefined;
   /** Serializes concurrent calls of `next()`. */
@@ -114,6 +115,7 @@ export class Watch<T = string> implements AsyncIterableIterator<WatchBatch<T>>, 
     this.#watcher = {
       createRequest: () => this.#createRequest(),
       onCreated: (revision) => this.#onCreated(revision),
+      isEstablished: () => this.#isEstablished,
       onInterrupted: () => this.#staleness.onInterrupted(),
       onEvents: (events, header) => this.#onEvents(events, header),
       onProgress: (header) => this.#onProgress(header),
@@ -307,6 +309,7 @@ export class Watch<T = string> implements AsyncIterableIterator<WatchBatch<T>>, 
   }
 
   #onCreated(revision: bigint): void {
+    this.#isEstablished = true;
     this.#staleness.onAttached();
     if (this.#next === 0n) this.#next = revision + 1n;
     this.#ready.resolve();
