@@ -23,11 +23,20 @@ interface PublishOptions {
 /**
  * Resolves once the attributes are applied. Retries without a time limit.
  *
+ * A name that another member has gets the member ID as a suffix. Rejecting it would stop a member that replaces a dead one.
+ *
  * @throws ReplicaError `stopped`, `stopped-waiting`
  */
 export async function publish(replica: Replica, member: MemberAttributes, options: PublishOptions): Promise<void> {
   await beginHistory(replica, 0, options);
-  await proposeWithRetries(replica, { kind: "member-publish", member }, options);
+  const isTaken = (): boolean =>
+    replica.machine.members.list().some(({ id, name }) => id !== member.id && name === member.name);
+  if (!isTaken()) await proposeWithRetries(replica, { kind: "member-publish", member }, options);
+  // Another member may have published the name just before this one.
+  if (!isTaken()) return;
+  const name = `${member.name}-${member.id.toString(16)}`;
+  options.logger.log("warn", "another member has the same name; set a unique --name", { "published-name": name });
+  await proposeWithRetries(replica, { kind: "member-publish", member: { ...member, name } }, options);
 }
 
 /**
