@@ -55,6 +55,7 @@ import { fetchCaKeysAfterJoin, openManagedPki, recordTlsRequired } from "./membe
 import type { Membership } from "./member/membership.ts";
 import { MemberMemory, minSharedConnections } from "./member/memory.ts";
 import { describeDisks, describeMember, describeMemory, describeMoves } from "./member/metrics.ts";
+import { rejoinIfMoved } from "./member/new-address.ts";
 import { startWithRepairs } from "./member/restart.ts";
 import { RevocationGuard } from "./member/revocation-guard.ts";
 import {
@@ -284,6 +285,9 @@ async function buildInDirs(
   const api = createClientApi(context, opened, { services, audit, logLevel });
   // The listeners open before Raft starts, so that probes can tell a member without a quorum from a dead one.
   const { clientMux, ...urls } = await listenForClients(context, opened, api, connections, credentials.pki);
+  rejoinIfMoved(context, { identity: credentials.identity, tls: credentials.dialTls, core, dirs }).catch(
+    context.onFailed,
+  );
   await startAndCatchUp(context, opened, fence);
   if (hasCrashed) await scrubBeforeServing(context, core.replica);
   await writeClusterRecord(context, credentials.identity);
@@ -551,7 +555,15 @@ async function listenForPeers(
     historyId: machine.historyId,
     authority: pki?.tokenAuthority(),
   });
-  const membership = openMembership(context, core, storage.dirs, identity.clusterId, tokenScope, pki);
+  const membership = openMembership(
+    context,
+    core,
+    storage.dirs,
+    identity.clusterId,
+    tokenScope,
+    pki,
+    credentials.dialTls,
+  );
   if (credentials.hasCrl) listenerTls?.onChange(() => transport.reconnect());
   const listener = new PeerListener({
     clusterId: identity.clusterId,

@@ -8,7 +8,7 @@ import { type DataDirs, setAside, setAsideName } from "../datadir/set-aside.ts";
 import { Joiner, type JoinerOptions } from "./join.ts";
 import { localRejoinFile, readRejoinFile } from "./rejoin-file.ts";
 
-/** The member has recorded that its data is corrupt. Its next start repairs it. */
+/** The member has recorded that its data is corrupt, or must be replaced at a new address. Its next start repairs it. */
 export class RepairRequiredError extends StartError {}
 
 /**

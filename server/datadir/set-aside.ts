@@ -21,13 +21,18 @@ const walNames = /^(\d+\.log|spare\.tmp|owner\.json)$/;
 
 const rootsOf = ({ dir, walDir }: DataDirs): string[] => (walDir === undefined ? [dir] : [dir, walDir]);
 
-/** Call it only for a voter, for which any data that was set aside earlier is obsolete. It is safe against a crash. */
+/** Call it only with the leader's grant, which makes any data that was set aside earlier obsolete. It is safe against a crash. */
 export async function setAside(dirs: DataDirs): Promise<void> {
+  await requestSetAside(dirs);
+  await resumeSetAside(dirs);
+}
+
+/** Like {@link setAside}, for data that is still open. The next start moves it. */
+export async function requestSetAside(dirs: DataDirs): Promise<void> {
   const { disk, dir } = dirs;
   await removeSetAside(dirs);
   await disk.open(join(dir, markerName), "create").close();
   await disk.syncDir(dir);
-  await resumeSetAside(dirs);
 }
 
 /** Completes an interrupted {@link setAside}, if there is one. Call it before anything else reads the directories. */

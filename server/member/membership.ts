@@ -17,7 +17,10 @@ import { sleep } from "../lib/sleep.ts";
 import type { MemberCore } from "./core.ts";
 
 export interface MembershipOptions
-  extends Pick<JoinHandlerOptions, "clusterId" | "hasTls" | "verifyToken" | "onTokenUsed" | "checkPeerUrls"> {
+  extends Pick<
+    JoinHandlerOptions,
+    "clusterId" | "hasTls" | "verifyToken" | "onTokenUsed" | "checkPeerUrls" | "isReachable"
+  > {
   readonly config: JoinConfig &
     Pick<MemberConfig, "maxLearners" | "heartbeatIntervalMs" | "electionTimeoutMs" | "autoRemoveAfterMs">;
   readonly core: MemberCore;
@@ -74,6 +77,7 @@ export class Membership {
       verifyToken,
       onTokenUsed,
       checkPeerUrls,
+      isReachable: options.isReachable,
       beforeAdd: (peerUrls) => this.#protectFounder(peerUrls),
       logger,
     });

@@ -236,11 +236,15 @@ export function openMembership(
   clusterId: bigint,
   tokenScope: () => TokenScope,
   pki: Pki,
+  tls: DialOptions["tls"],
 ): Membership {
   const { env, config, parts, onFailed } = context;
   const { clock } = env;
   const { replica } = core;
   const logger = context.logger.child("replica/membership");
+  const dialOptions = { tls, clock, timeoutMs: peerTimeouts(config.electionTimeoutMs).dialMs };
+  const isReachable = async (url: string): Promise<boolean> =>
+    (await fetchClusterAt(url, dialOptions).catch(() => undefined))?.clusterId === clusterId;
   const membership = new Membership({
     config,
     core,
@@ -265,6 +269,7 @@ export function openMembership(
       return typeof result === "string" ? `join token ${id} is ${result}` : undefined;
     },
     checkPeerUrls: peerUrlChecker(config, replica),
+    isReachable: pki && isReachable,
     randomId,
     clock,
     logger,

@@ -32,8 +32,8 @@ export async function sendNewMemberRequest(
  * @throws PeerProtocolError
  */
 export function decodeNewMemberRequest(line: string): NewMemberRequest | undefined {
-  const { protocol, version, purpose, memberId, clusterId, peerUrls, maxFeatureVersion, token, credential, freeBytes } =
-    parseObject(line);
+  const { protocol, version, purpose, memberId, clusterId, peerUrls, ...fields } = parseObject(line);
+  const { maxFeatureVersion, token, credential, freeBytes, isMoveCheck } = fields;
   if (protocol !== protocolName || version !== protocolVersion) return undefined;
   if (purpose === "bootstrap-check") return { kind: purpose, memberId: unhex(memberId) };
   if (purpose !== "join" && purpose !== "repair") return undefined;
@@ -50,7 +50,7 @@ export function decodeNewMemberRequest(line: string): NewMemberRequest | undefin
     credential: typeof credential === "string" ? credential : undefined,
   };
   return purpose === "join"
-    ? { kind: purpose, ...request }
+    ? { kind: purpose, ...request, ...(isMoveCheck === true && { isMoveCheck }) }
     : { kind: purpose, ...request, freeBytes: Number(freeBytes) || 0 };
 }
 

@@ -45,6 +45,9 @@ async function createHost(network: VirtualNetwork, dir: string, number: number) 
       const child = machine.launch("sh", ["-ec", `ip address flush eth0; ip address add ${host.address}/24 dev eth0`]);
       assert.equal((await child.closed)[0], 0, child.output);
     },
+    async setLink(state: "up" | "down"): Promise<void> {
+      assert.equal((await machine.launch("ip", ["link", "set", "eth0", state]).closed)[0], 0);
+    },
     /** Runs doctor until it reports `code`, and returns its findings with that one first. */
     async diagnose(code: Finding["code"], ...flags: string[]): Promise<readonly [Finding, ...Finding[]]> {
       let findings: Finding[] = [];
@@ -149,6 +152,37 @@ describe("members at new addresses", { skip, concurrency: 2 }, () => {
     assert.match(running.stdout, /still holding: true/);
   });
 
+  test("a copy at a new address replaces its original only once that is partitioned, and the original stops", async (t) => {
+    const create = hostsOf(t);
+    const [copy, ...hosts] = await Promise.all([create(30), create(1), create(2), create(3)]);
+    const [a, b, original] = hosts;
+    const joinFlags = await found(a, true);
+    for (const host of [b, original]) host.start(joinFlags);
+    await untilMembers(hosts);
+    const idOf = async ({ address }: Host) => (await listOf(a)).find((row) => row[3]!.includes(`${address}:`))![0];
+    const oldId = await idOf(original);
+    await original.member.stop();
+    cpSync(original.cwd, copy.cwd, { recursive: true, filter: (path) => !path.endsWith(".config") });
+    await original.start().waitForOutput(ready);
+    await a.must("put", "k", "after the copy");
+    await copy.start(joinFlags).waitForOutput("has the same rejoin file and was reachable recently");
+    await untilMembers(hosts);
+
+    await original.setLink("down");
+    await untilMembers([a, b, copy]);
+    assert.notEqual(await idOf(copy), oldId);
+    assert.doesNotMatch(copy.member.output, new RegExp(`"local-member-id":"${oldId}".*"leader":"[0-9a-f]+"`));
+    await original.setLink("up");
+    await original.member.waitForOutput("member was removed from the cluster");
+    await original.member.exited;
+    await b.member.stop();
+    await waitFor("the copy is part of a quorum", async () => {
+      const child = copy.node(quorateProgram, "get", "k", "--print-value-only");
+      await child.closed;
+      return child.stdout === "after the copy\n";
+    });
+  });
+
   for (const isManaged of isLongRun ? [true, false] : [true]) {
     test(`doctor repairs the addresses of members ${isManaged ? "from init" : "without TLS"}`, async (t) => {
       const create = hostsOf(t);
@@ -163,10 +197,10 @@ describe("members at new addresses", { skip, concurrency: 2 }, () => {
       await untilMembers(hosts);
       await a.must("put", "k", "kept");
 
-      // Doctor reads the new URL from quorate_member_moved.
+      // Doctor reads the new URL from quorate_member_moved. With managed certificates, the member rejoins by itself.
       await c.move(13);
       c.start();
-      await a.follow((await a.diagnose("member.moved"))[0]);
+      if (!isManaged) await a.follow((await a.diagnose("member.moved"))[0]);
       await untilMembers(hosts);
 
       await Promise.all(hosts.map((host, index) => host.move(21 + index)));

@@ -3,7 +3,7 @@ import { membershipMutants } from "./membership.ts";
 import type { Mutant } from "./mutant.ts";
 import { namespaceMutants } from "./namespaces.ts";
 import { peersMutants } from "./peers.ts";
-import { pkiMutants, renewalMutants, renewalStorageMutants, revocationMutants } from "./pki.ts";
+import { moveMutants, pkiMutants, renewalMutants, renewalStorageMutants, revocationMutants } from "./pki.ts";
 import { raftMutants } from "./raft.ts";
 import { recipeMutants } from "./recipes.ts";
 import { repairMutants } from "./repair.ts";
@@ -22,6 +22,7 @@ export const allMutants: readonly Mutant[] = [
   ...namespaceMutants,
   ...peersMutants,
   ...pkiMutants,
+  ...moveMutants,
   ...raftMutants,
   ...recipeMutants,
   ...renewalMutants,

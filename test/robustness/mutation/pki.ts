@@ -40,6 +40,23 @@ export const pkiMutants: readonly Mutant[] = [
   },
 ];
 
+export const moveMutants: readonly Mutant[] = [
+  {
+    name: "pki/moved-without-permission",
+    description: "A member at a new address sets its data aside although no leader has allowed its replacement.",
+    file: "server/member/new-address.ts",
+    line: 'if (response.kind === "granted")',
+    broken: "if (true)",
+  },
+  {
+    name: "pki/moved-to-unreachable-address",
+    description: "A voter is replaced by one that the leader cannot reach.",
+    file: "server/core/replica/membership/join-handler.ts",
+    line: ".includes(true)",
+    broken: ".length",
+  },
+];
+
 export const renewalMutants: readonly Mutant[] = [
   {
     name: "pki/renews-during-rotation",

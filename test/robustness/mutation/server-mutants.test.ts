@@ -5,7 +5,7 @@ import { copyFileSync } from "node:fs";
 import { test } from "node:test";
 import { isLongRun } from "../../support/iterations.ts";
 import { mutateEach } from "./mutate.ts";
-import { pkiMutants, renewalMutants } from "./pki.ts";
+import { moveMutants, pkiMutants, renewalMutants } from "./pki.ts";
 
 const killers: readonly (readonly [mutant: string, file: string, test: string])[] = [
   [
@@ -59,6 +59,7 @@ const killers: readonly (readonly [mutant: string, file: string, test: string])[
   ...(isLongRun ? ["discovery/consul-index-misses-deletion"] : []).map(
     (name) => [name, "server/tools/discovery/consul-kv", "deleting any number of keys"] as const,
   ),
+  ...moveMutants.map(({ name }) => [name, "server/pki/new-address", "a member keeps its data"] as const),
   ...(isLongRun ? pkiMutants : []).map(
     ({ name }) => [name, "server/pki/enrollment", "a cluster created with init"] as const,
   ),

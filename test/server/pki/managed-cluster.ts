@@ -14,6 +14,7 @@ import { resolveConfig } from "../../../server/cli/serve/resolve-config.ts";
 import type { Clock } from "../../../server/lib/clock.ts";
 import type { Logger } from "../../../server/lib/logger.ts";
 import { systemClock } from "../../../server/lib/system/system-clock.ts";
+import { startWithRepairs } from "../../../server/member/restart.ts";
 import { systemEnv } from "../../../server/member/system-env.ts";
 import { renewalCheckIntervalMs } from "../../../server/pki/managed-pki.ts";
 import { PkiDir } from "../../../server/pki/pki-dir.ts";
@@ -103,14 +104,17 @@ export class ManagedCluster implements AsyncDisposable {
     return node;
   }
 
-  async start(node: Node): Promise<Node> {
+  async start(node: Node, signal?: AbortSignal): Promise<Node> {
     const resolved = await resolveConfig(node.flags, {}, node.isInit);
     assert(resolved.kind === "config", JSON.stringify(resolved));
     const env = { ...systemEnv, clock: this.clock, hasOwnProcess: false };
     let hasStarted = false;
     // A failed start rejects. If its cleanup is slow, it reports the same error here too.
     const onFailed = (error: unknown): void => assert(!hasStarted, String(error));
-    node.member = await startMemberOn(env, resolved.config.member, { logger: this.logger, onFailed });
+    node.member = await startWithRepairs(
+      (hooks) => startMemberOn(env, resolved.config.member, { logger: this.logger, ...hooks }),
+      { onFailed, ...(signal && { signal }) },
+    );
     hasStarted = true;
     return node;
   }

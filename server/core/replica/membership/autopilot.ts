@@ -70,6 +70,11 @@ export class Autopilot {
     return transport.connectedMs(id) === undefined ? (this.#unreachableMs.get(id) ?? 0) : 0;
   }
 
+  isConnected(id: bigint): boolean {
+    const { replica, transport } = this.#options;
+    return id === replica.memberId || transport.connectedMs(id) !== undefined;
+  }
+
   /** Runs `work` unless another automatic change is in progress, in which case it resolves to undefined. */
   async exclusively<T>(work: () => Promise<T>): Promise<T | undefined> {
     if (this.#isBusy) return undefined;
@@ -134,9 +139,9 @@ export class Autopilot {
   }
 
   async #promote(caughtUp: readonly bigint[]): Promise<void> {
-    const { replica, transport, logger } = this.#options;
+    const { replica, logger } = this.#options;
     const { members, settings } = replica.machine;
-    const isConnected = (id: bigint): boolean => id === replica.memberId || transport.connectedMs(id) !== undefined;
+    const isConnected = (id: bigint): boolean => this.isConnected(id);
     for (const { id, name, isLearner } of members.list()) {
       if (!isLearner || settings.get(joinerSetting(id)) === undefined) continue;
       // A member publishes its name once it has applied the log and serves clients.

@@ -35,6 +35,8 @@ export interface JoinHandlerOptions {
   readonly onTokenUsed?: ((request: JoinRequest) => Promise<string | undefined>) | undefined;
   /** Returns the reason why a member at these URLs could not exchange messages with the others, if any. */
   readonly checkPeerUrls: (peerUrls: readonly string[]) => Promise<string | undefined>;
+  /** Whether a member of this cluster responds at a peer URL. Only if it is set may a member rejoin at a new address. */
+  readonly isReachable?: ((peerUrl: string) => Promise<boolean>) | undefined;
   /** Called before a member is added. Returns the reason why the cluster must not grow yet, if any. */
   readonly beforeAdd: (peerUrls: readonly string[]) => Promise<string | undefined>;
   readonly logger: Logger;
@@ -98,6 +100,7 @@ export class JoinHandler {
     const { memberId, peerUrls } = request;
     const mismatch = this.#clusterMismatch(request);
     if (mismatch !== undefined) return wait(mismatch);
+    if (request.kind === "join" && request.isMoveCheck) return this.#checkMove(request);
     // An earlier request succeeded. This needs no credential, because any peer may fetch the member list.
     if (request.kind === "join" && members.get(memberId) !== undefined) return this.#joined();
     if (members.wasRemoved(memberId)) return { kind: "id-unavailable" };
@@ -125,6 +128,35 @@ export class JoinHandler {
     return (await autopilot.exclusively(() => this.#add(request))) ?? wait("another membership change is in progress");
   }
 
+  /** A member sets its data aside after this check, so it covers everything that could keep it from joining. */
+  async #checkMove(request: JoinRequest): Promise<NewMemberResponse> {
+    const { autopilot, checkPeerUrls, isReachable } = this.#options;
+    const { memberId, peerUrls } = request;
+    if (this.#movedMember(request)?.id !== memberId)
+      return wait("its rejoin credential is not valid for a move; run `quorate doctor` on another member");
+    const problem = await checkPeerUrls(peerUrls);
+    if (problem !== undefined) return wait(problem);
+    if (!(await Promise.all(peerUrls.map(isReachable!))).includes(true))
+      return wait(`the leader failed to connect to ${peerUrls.join()}; check the address and the firewall`);
+    const check = async (): Promise<NewMemberResponse> =>
+      (await this.#findObstacle(request, this.#movedMember(request))) ?? { kind: "granted" };
+    return (await autopilot.exclusively(check)) ?? wait("another membership change is in progress");
+  }
+
+  /** Returns the member whose credential the request has, if that member is registered at other peer URLs. */
+  #movedMember({ credential, peerUrls, token }: LeaderRequest): Member | undefined {
+    const { replica, autopilot, isReachable, verifyToken } = this.#options;
+    const { members, settings } = replica.machine;
+    if (credential === undefined || isReachable === undefined) return undefined;
+    const isHolder = (member: Member): boolean =>
+      settings.get(credentialSetting(member.id)) === credentialDigest(credential, member.peerUrls);
+    const holder = members.list().find(isHolder);
+    if (holder === undefined || [...holder.peerUrls].sort().join() === peerUrls.join()) return undefined;
+    // A host that was cloned from a running member, and has a token, is an additional member.
+    const isAdditional = autopilot.isConnected(holder.id) && token !== undefined && verifyToken(token) === undefined;
+    return isAdditional ? undefined : holder;
+  }
+
   /** Returns the reason for denying the request, if any. */
   #authenticate(request: LeaderRequest): string | undefined {
     const { replica, hasTls, verifyToken } = this.#options;
@@ -138,9 +170,11 @@ export class JoinHandler {
   }
 
   /** Returns the digest of the request's rejoin credential if it is valid. Removing a member revokes its credential. */
-  #validDigest({ credential, peerUrls }: LeaderRequest): string | undefined {
+  #validDigest(request: LeaderRequest): string | undefined {
+    const { credential, peerUrls } = request;
     if (credential === undefined) return undefined;
     const digest = credentialDigest(credential, peerUrls);
+    if (this.#movedMember(request) !== undefined) return digest;
     const { members } = this.#options.replica.machine;
     return this.#holdersOf(digest).some((id) => !members.wasRemoved(id)) ? digest : undefined;
   }
@@ -160,15 +194,10 @@ export class JoinHandler {
     const { members, settings } = replica.machine;
     const { memberId: id, peerUrls } = request;
     if (members.get(id) !== undefined) return this.#joined();
-    const [previous, ...more] = this.#membersAt(peerUrls);
-    if (more.length > 0) return rejected("its peer URLs belong to several members");
-    if (previous !== undefined && !this.#isUnreachable(previous, "replace")) {
-      return wait(
-        `member ${previous.id.toString(16)} has the same peer URL and was reachable recently; it is replaced once ` +
-          "it has stopped. To add another member, choose other peer URLs",
-      );
-    }
-    const waitReason = (await this.#freeLearnerSlot(previous)) ?? (await beforeAdd(peerUrls));
+    const previous = this.#movedMember(request) ?? this.#membersAt(peerUrls)[0];
+    const obstacle = await this.#findObstacle(request, previous);
+    if (obstacle !== undefined) return obstacle;
+    const waitReason = await beforeAdd(peerUrls);
     if (waitReason !== undefined) return wait(waitReason);
     const denial = this.#validDigest(request) === undefined ? await this.#options.onTokenUsed?.(request) : undefined;
     if (denial !== undefined) return wait(denial);
@@ -194,6 +223,26 @@ export class JoinHandler {
       "peer-urls": peerUrls,
     });
     return this.#joined();
+  }
+
+  /** Returns the response if the sender cannot be added in place of `previous` now. */
+  async #findObstacle({ peerUrls }: JoinRequest, previous: Member | undefined): Promise<NewMemberResponse | undefined> {
+    const atUrls = this.#membersAt(peerUrls);
+    if (atUrls.length > 1) return rejected("its peer URLs belong to several members");
+    const other = atUrls.find(({ id }) => id !== previous?.id);
+    if (other !== undefined) return wait(`its new peer URL belongs to member ${other.id.toString(16)}`);
+    if (previous !== undefined && !this.#isUnreachable(previous, "replace")) {
+      const [shared, remedy] =
+        atUrls.length > 0
+          ? ["peer URL", "choose other peer URLs"]
+          : ["rejoin file", "use a token and empty directories"];
+      return wait(
+        `member ${previous.id.toString(16)} has the same ${shared} and was reachable recently; it is replaced once ` +
+          `it has stopped. To add another member, ${remedy}`,
+      );
+    }
+    const reason = await this.#freeLearnerSlot(previous);
+    return reason === undefined ? undefined : wait(reason);
   }
 
   /** Returns the reason why no learner can be added now, if any. Evicts a learner that abandoned its join. */

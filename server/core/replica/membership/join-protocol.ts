@@ -17,6 +17,11 @@ export interface JoinRequest {
   readonly token: string | undefined;
   /** The secret from the rejoin file. */
   readonly credential: string | undefined;
+  /**
+   * Only asks whether member `memberId`, which still has its data, could be replaced at `peerUrls`. A leader that ignores
+   * this field changes nothing either, because that ID exists.
+   */
+  readonly isMoveCheck?: boolean;
 }
 
 /** Asks the leader whether the corrupt member `memberId` may set its data aside and join again. Idempotent. */
@@ -41,7 +46,7 @@ export type NewMemberResponse =
       readonly members: readonly Member[];
       readonly featureVersion: number;
     }
-  /** The cluster has recorded its consent to a {@link RepairRequest}. */
+  /** The cluster has recorded its consent to a {@link RepairRequest}, or the sender of a move check could join now. */
   | { readonly kind: "granted" }
   /** The responder is not the leader. */
   | { readonly kind: "redirect"; readonly peerUrls: readonly string[] }

@@ -34,6 +34,9 @@ const retry = { minMs: 5000, timesDuration: 4 } as const;
 /** For the WAL, and for the reserve that loading a snapshot leaves. */
 const extraBytes = 256 * 2 ** 20;
 
+/** The received snapshot and the new store exist beside the old data. */
+export const bytesForRejoin = (storeBytes: number): number => 2 * storeBytes + extraBytes;
+
 const mebibytes = (bytes: number): string => `${Math.ceil(bytes / 2 ** 20)} MiB`;
 
 export class RepairHandler {
@@ -63,8 +66,7 @@ export class RepairHandler {
       return { kind: "wait", reason: "the leader is still connected to the member" };
     // The member has stopped, so its alarm would only block the writes of the others.
     await replica.maintenance.disarmCorruptAlarm(memberId);
-    // The received snapshot and the new store exist beside the old data.
-    const requiredBytes = 2 * storeBytes() + extraBytes;
+    const requiredBytes = bytesForRejoin(storeBytes());
     if (freeBytes < requiredBytes) {
       const reason = `it needs ${mebibytes(requiredBytes)} of free disk space, but has ${mebibytes(freeBytes)}`;
       return { kind: "wait", reason };

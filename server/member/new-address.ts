@@ -1,0 +1,98 @@
+// Replaces a member with managed certificates that has restarted at a new address. It never takes that address under its
+// old ID, because it may be a copy of a member that still votes. It keeps its data until a leader allows the replacement.
+import { findRejoinRecord } from "../bootstrap/rejoin-file.ts";
+import { RepairRequiredError } from "../bootstrap/repair.ts";
+import { bytesForRejoin } from "../core/replica/membership/repair-handler.ts";
+import { acceptedFeatureVersions } from "../core/state/feature-version.ts";
+import { type Identity, StartError } from "../datadir/identity.ts";
+import { requestSetAside } from "../datadir/set-aside.ts";
+import { sleep } from "../lib/sleep.ts";
+import type { DialOptions } from "../peers/dial.ts";
+import { sendNewMemberRequest } from "../peers/join-exchange.ts";
+import { areSameUrls } from "../peers/moved-peers.ts";
+import { peerTimeouts } from "../peers/timeouts.ts";
+import type { MemberContext } from "./context.ts";
+import type { MemberCore } from "./core.ts";
+import type { MemberDirs } from "./env.ts";
+import { rejoinFileOf } from "./system-membership.ts";
+
+interface MoveOptions {
+  readonly identity: Identity;
+  readonly core: MemberCore & { readonly hasLeader: Promise<void> };
+  readonly dirs: MemberDirs;
+  readonly tls: DialOptions["tls"];
+}
+
+const intervalMs = 1000;
+
+/**
+ * Resolves once a leader has reached this member, which shows that its registered URLs work.
+ *
+ * @throws RepairRequiredError once it may be replaced. Its next start sets the data aside and joins.
+ */
+export async function rejoinIfMoved(context: MemberContext, options: MoveOptions): Promise<void> {
+  const { env, config, logger, parts } = context;
+  const { core, dirs } = options;
+  if (config.pki === undefined || config.movedMembers !== undefined) return;
+  const over = new AbortController();
+  void core.hasLeader.then(() => over.abort());
+  parts.add(() => over.abort());
+  let logged: string | undefined;
+  while (!over.signal.aborted) {
+    await sleep(env.clock, intervalMs, over.signal);
+    if (over.signal.aborted || !hasMoved(context, options)) continue;
+    const reason = await findObstacle(context, options).catch((error: unknown) => {
+      // An unreadable rejoin file must not stop a member whose registered URLs may work.
+      if (error instanceof StartError) return error.message;
+      throw error;
+    });
+    if (over.signal.aborted || (reason !== undefined && reason === logged)) continue;
+    if (reason === undefined) {
+      await requestSetAside({ disk: env.disk, ...dirs });
+      logger.log("warn", "this member has a new address; rejoining under a new ID");
+      throw new RepairRequiredError("this member has a new address; restart it to rejoin under a new ID");
+    }
+    logged = reason;
+    logger.log("warn", "waiting to rejoin the cluster at a new address", { reason });
+  }
+}
+
+/** Whether this member has peers, and advertises other URLs than they dial. */
+function hasMoved({ config }: MemberContext, { identity, core }: MoveOptions): boolean {
+  const stored = core.replica.machine.members.list();
+  const members = stored.length > 0 ? stored : identity.initialPeers;
+  const own = members.find(({ id }) => id === identity.memberId);
+  return members.length > 1 && own !== undefined && !areSameUrls(own.peerUrls, config.initialAdvertisePeerUrls);
+}
+
+/** Returns the reason why this member must not be replaced yet, if any. */
+async function findObstacle({ env, config }: MemberContext, options: MoveOptions): Promise<string | undefined> {
+  const { identity, core, tls } = options;
+  const { dir } = options.dirs;
+  const record = findRejoinRecord(env.disk, dir, rejoinFileOf(env, config));
+  if (record === undefined) return "it has no rejoin file; run `quorate doctor` on another member";
+  const neededBytes = bytesForRejoin(core.backend.sizeBytes().inUse);
+  if (env.disk.freeBytes(dir) < neededBytes) return `it needs ${neededBytes} bytes of free space in ${dir}`;
+  const request = {
+    kind: "join",
+    isMoveCheck: true,
+    memberId: identity.memberId,
+    clusterId: identity.clusterId,
+    peerUrls: config.initialAdvertisePeerUrls,
+    maxFeatureVersion: acceptedFeatureVersions(config).max,
+    token: undefined,
+    credential: record.credential,
+  } as const;
+  const dialOptions = { tls, clock: env.clock, timeoutMs: peerTimeouts(config.electionTimeoutMs).requestMs };
+  const urls = new Set(record.peerUrls);
+  const reasons: string[] = [];
+  for (const url of urls) {
+    const response = await sendNewMemberRequest(url, request, dialOptions).catch(
+      (error: Error) => ({ kind: "wait", reason: error.message }) as const,
+    );
+    if (response.kind === "granted") return undefined;
+    if (response.kind === "redirect") for (const leaderUrl of response.peerUrls) urls.add(leaderUrl);
+    else reasons.push(`${url}: ${"reason" in response ? response.reason : "it does not replace moved members"}`);
+  }
+  return reasons.join("; ");
+}

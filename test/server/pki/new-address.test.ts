@@ -1,0 +1,106 @@
+// Members with managed certificates restart at other peer URLs.
+import assert from "node:assert/strict";
+import { existsSync, readdirSync, rmSync } from "node:fs";
+import { join } from "node:path";
+import { test } from "node:test";
+import { credentialSetting } from "../../../server/core/replica/membership/records.ts";
+import { systemDisk } from "../../../server/lib/system/system-disk.ts";
+import { freePorts } from "../../support/free-ports.ts";
+import { waitFor } from "../../support/wait.ts";
+import { asRoot, ManagedCluster, type Node, untilVoter } from "./managed-cluster.ts";
+
+const newUrl = async (): Promise<string> => `https://127.0.0.1:${(await freePorts(1))[0]}`;
+
+/** Changes the flags of a stopped member. */
+function setUrls(node: Node, listen: string, advertise = listen): void {
+  const kept = node.flags.filter((flag) => !flag.includes("-peer-urls="));
+  const flags = [...kept, `--listen-peer-urls=${listen}`, `--initial-advertise-peer-urls=${advertise}`];
+  Object.assign(node, { flags, peerUrl: advertise });
+}
+
+const untilCredential = ({ member }: Node): Promise<void> =>
+  waitFor("the credential is registered", () => {
+    return member!.replica.machine.settings.get(credentialSetting(member!.memberId)) !== undefined;
+  });
+
+/** The third member has a WAL directory. */
+async function startThree(cluster: ManagedCluster) {
+  const { founder, token } = await cluster.init();
+  const second = await cluster.join(founder, token);
+  const walDir = join(cluster.dir, "wal");
+  const third = await cluster.start(
+    await cluster.define(`--join=${founder.peerUrl}`, `--token=${token}`, `--wal-dir=${walDir}`),
+  );
+  await untilVoter(third);
+  const nodes = [founder, second, third] as const;
+  await Promise.all(nodes.map(untilCredential));
+  await asRoot(founder, "put", "key", "kept");
+  return { nodes, walDir };
+}
+
+const oldDataIn = (dir: string): string[] =>
+  readdirSync(dir).filter((name) => ["previous", "setting-aside"].includes(name));
+
+test("each member rejoins at a new address under a new ID, with or without its data", async () => {
+  await using cluster = new ManagedCluster();
+  const { nodes, walDir } = await startThree(cluster);
+  for (const [node, isWiped] of [...nodes.map((one) => [one, false] as const), [nodes[1], true] as const]) {
+    const oldId = node.member!.memberId;
+    await cluster.stop(node);
+    if (isWiped) rmSync(node.dataDir, { recursive: true });
+    setUrls(node, await newUrl());
+    await untilVoter(await cluster.start(node));
+    const { members } = node.member!.replica.machine;
+    assert(members.wasRemoved(oldId));
+    assert.deepEqual(
+      members
+        .list()
+        .flatMap(({ peerUrls }) => peerUrls)
+        .sort(),
+      nodes.map(({ peerUrl }) => peerUrl).sort(),
+    );
+    assert.equal(await asRoot(node, "get", "key", "--print-value-only"), "kept\n");
+    await waitFor(
+      "the old data is deleted",
+      () => [join(node.dataDir, "member"), walDir].flatMap(oldDataIn).length === 0,
+    );
+    for (const one of nodes) {
+      const urls = () => one.member!.replica.machine.members.list().flatMap(({ peerUrls }) => peerUrls);
+      await waitFor("all know the new address", () => urls().includes(node.peerUrl));
+    }
+    await untilCredential(node);
+  }
+});
+
+test("a member keeps its data and its ID while it cannot be replaced", async (t) => {
+  await using cluster = new ManagedCluster();
+  const { nodes } = await startThree(cluster);
+  const [, second, third] = nodes;
+  const [{ memberId }, { peerUrl }] = [third.member!, third];
+  const expectWait = async (reason: RegExp): Promise<void> => {
+    cluster.log.length = 0;
+    const stop = new AbortController();
+    const starting = assert.rejects(cluster.start(third, stop.signal), { name: "AbortError" });
+    const isLogged = (line: string) => line.includes("waiting to rejoin") && reason.test(line);
+    await waitFor(`${reason} is logged`, () => cluster.log.some(isLogged)).finally(() => stop.abort());
+    await starting;
+    assert(existsSync(join(third.dataDir, "member", "identity.json")));
+    assert.deepEqual(oldDataIn(join(third.dataDir, "member")), []);
+  };
+  await cluster.stop(third);
+  setUrls(third, await newUrl(), await newUrl());
+  await expectWait(/the leader failed to connect/);
+  setUrls(third, await newUrl(), second.peerUrl);
+  await expectWait(/its new peer URL belongs to member/);
+  setUrls(third, await newUrl());
+  const full = t.mock.method(systemDisk, "freeBytes", (path: string) => (path.startsWith(third.dataDir) ? 1 : 2 ** 40));
+  await expectWait(/bytes of free space/);
+  full.mock.restore();
+  await cluster.stop(second);
+  await expectWait(/the cluster has no leader/);
+
+  // Its registered URL still works, so only the flag is out of date.
+  setUrls(third, peerUrl, await newUrl());
+  await Promise.all([cluster.start(second), cluster.start(third)]);
+  assert.equal(third.member!.memberId, memberId);
+});
