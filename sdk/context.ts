@@ -79,7 +79,8 @@ export function contextPathOf(nameOrPath: string, env: Environment): string {
 export function readContext(nameOrPath: string, env: Environment): Context {
   const context = readContextFile(nameOrPath, contextPathOf(nameOrPath, env));
   const { tls, path } = context;
-  if (tls !== undefined) rememberContext(tls, path, () => replacementOf(context));
+  let latest = tls;
+  if (tls !== undefined) rememberContext(tls, path, () => (latest = replacementOf(context) ?? latest));
   return context;
 }
 

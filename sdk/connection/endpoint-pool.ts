@@ -148,7 +148,7 @@ export class EndpointPool {
   #endpointsAt(addresses: readonly Address[], known: readonly Endpoint[], isFallback: boolean): readonly Endpoint[] {
     const { connection, handshake } = this.#options;
     // `rejectUnauthorized: false` applies only to the configured addresses, because the application did not choose the others.
-    const tls = async () => ({ ...(await readTls(connection.tls)), rejectUnauthorized: true });
+    const tls = async () => ({ ...(await readTls(connection.tls, connection)), rejectUnauthorized: true });
     const options = isFallback ? { ...connection, tls } : connection;
     const listener: EndpointListener = {
       onClosed: (endpoint) => this.#onClosed(endpoint),

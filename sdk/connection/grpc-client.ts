@@ -33,7 +33,7 @@ export async function connect(
   options: ConnectionOptions,
   ...[signal, onDisconnect]: Parameters<Connect>
 ): Promise<Transport> {
-  const tls = address.isTls ? await raceAbort(readTls(options.tls), signal) : undefined;
+  const tls = address.isTls ? await raceAbort(readTls(options.tls, options), signal) : undefined;
   return new GrpcClient(await dial(address, options, tls, signal, onDisconnect), address.url, options);
 }
 

@@ -1,12 +1,13 @@
 // Loads TLS options. Files and functions are evaluated for each new connection, so renewed certificates take effect
-// without a restart.
+// without a restart. A certificate and its key cannot be replaced at once, so the last valid settings are kept.
 
-import { X509Certificate } from "node:crypto";
+import { createPrivateKey, X509Certificate } from "node:crypto";
 import { readFile } from "node:fs/promises";
 import { createSecureContext, type SecureContextOptions } from "node:tls";
 import { InvalidArgumentError } from "../errors.ts";
 import { sharedState } from "../internal/copies.ts";
 import { checkOptions } from "../internal/options.ts";
+import { type WarningSource, warn } from "../internal/warn.ts";
 import type { TlsOptions, TlsSource } from "../options.ts";
 
 const optionNames = [
@@ -29,6 +30,11 @@ export interface Renewal {
 
 /** These belong to the `tls` option and not to a client, so that its clones share them. */
 const renewals = sharedState(globalThis, "tls-renewals", () => new WeakMap<TlsSource, Renewal>());
+const lastValid = sharedState(
+  globalThis,
+  "tls-last-valid",
+  () => new WeakMap<TlsSource, { readonly tls: TlsOptions | undefined; warning?: string }>(),
+);
 const contexts = sharedState(
   globalThis,
   "tls-contexts",
@@ -66,17 +72,38 @@ export const withRenewal = (text: string, { cert, ca }: Renewal): string =>
 /**
  * Resolves a {@link TlsSource}, reading `caFile`, `certFile` and `keyFile` into `ca`, `cert` and `key`.
  *
- * @throws {InvalidArgumentError} Naming the file or option that is invalid.
+ * @param owner Is warned if the source has become invalid, and its last valid settings are returned instead.
+ * @throws {InvalidArgumentError} The source has never been valid. The message names the file or option.
  */
-export async function readTls(source: TlsSource | undefined): Promise<TlsOptions | undefined> {
-  const tls = await readSource(source);
-  const renewal = source && renewals.get(source);
+export async function readTls(
+  source: TlsSource | undefined,
+  owner: WarningSource = {},
+): Promise<TlsOptions | undefined> {
+  if (source === undefined) return undefined;
+  const tls = await readLastValid(source, owner);
+  const renewal = renewals.get(source);
   if (tls?.cert === undefined || renewal === undefined) return tls;
   const update = (pem: string | Uint8Array): string => withRenewal(Buffer.from(pem).toString(), renewal);
   return { ...tls, cert: update(tls.cert), ...(tls.ca && { ca: [tls.ca].flat().map(update) }) };
 }
 
-/** Like {@link readTls}, but without the renewal that this process has in memory. */
+async function readLastValid(source: TlsSource, owner: WarningSource): Promise<TlsOptions | undefined> {
+  try {
+    const tls = await readSource(source);
+    lastValid.set(source, { tls });
+    return tls;
+  } catch (error) {
+    const last = lastValid.get(source);
+    if (last === undefined) throw error;
+    const cause = error instanceof Error ? error.message : String(error);
+    const text = `${cause}; using the last valid TLS settings. Correct them before this process restarts`;
+    if (text !== last.warning) warn(owner, "QuorateCertificateWarning", text, error);
+    last.warning = text;
+    return last.tls;
+  }
+}
+
+/** Like {@link readTls}, but without the renewal and the earlier settings that this process has in memory. */
 export async function readSource(source: TlsSource | undefined): Promise<TlsOptions | undefined> {
   const given = typeof source === "function" ? await source() : source && (contexts.get(source)?.reread() ?? source);
   if (given === undefined) return undefined;
@@ -132,9 +159,17 @@ export function checkTls(options: TlsOptions): void {
   try {
     // Without `ca`, Node.js 20 parses all its root certificates, which a client with `caFile` never needs.
     createSecureContext({ ca: [], ...secureContextOptions(options) });
+    checkKeyPair(options);
   } catch (cause) {
     throw new InvalidArgumentError(`failed to load the TLS certificates: ${(cause as Error).message}`, { cause });
   }
+}
+
+/** `createSecureContext` accepts a key of another algorithm than the certificate's, and then presents no certificate. */
+function checkKeyPair({ cert, key, passphrase }: TlsOptions): void {
+  if (!cert || !key) return;
+  const privateKey = createPrivateKey({ key: toPem(key), ...(passphrase === undefined ? {} : { passphrase }) });
+  if (!new X509Certificate(toPem(cert)).checkPrivateKey(privateKey)) throw new Error("key values mismatch");
 }
 
 /** Converts the options for Node's `createSecureContext`. */
