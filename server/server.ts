@@ -739,7 +739,7 @@ async function listenForClients(
   const certificates = await certificatesOf(config.clientTls, dirs.dir, "client", allUrls, env.clock);
   const tls = await openTls(context, "client", certificates);
   const clock = callClock;
-  const onClientCertificate = describeCertificatesInUse(metrics, replica, env.clock, pki);
+  const { onClientCertificate, onExpiredCertificate } = describeCertificatesInUse(metrics, replica, env.clock, pki);
   const certificateGuard = new RevocationGuard(replica.machine.settings, env.clock);
   parts.add(() => certificateGuard.close());
   const clientMux = new ConnectionMux({
@@ -749,6 +749,7 @@ async function listenForClients(
     tls,
     certificateGuard,
     onClientCertificate,
+    onExpiredCertificate,
     reusePort,
     isStarting: true,
     logger,
@@ -763,6 +764,7 @@ async function listenForClients(
     tls,
     certificateGuard,
     onClientCertificate,
+    onExpiredCertificate,
     reusePort,
     logger,
     clock,

@@ -13,10 +13,14 @@ import type { ManagedPki } from "../pki/managed-pki.ts";
 import { type NeededCertificate, NeededCertificates, noticeMsOf, type Sighting } from "../pki/needed-certificates.ts";
 import { leafTtlMs, localUnit } from "../pki/pki-dir.ts";
 import { credentialOf, keyIdOf, revokedFromMs } from "../pki/revocation.ts";
+import { certificateNames } from "../transport/tls/certificate.ts";
 import { dayMs } from "../transport/tls/x509-library.ts";
+import { RecentClients } from "./recent-clients.ts";
 
 const maxSeries = 100;
 const maxClosedSightings = 1000;
+/** Much longer than the backoff of a crashing container. */
+const rejectionRetentionMs = 3600_000;
 /**
  * Certificates that members and the Helm chart's discovery pods issue to themselves. Their holders read the renewed files
  * for each connection.
@@ -84,7 +88,7 @@ class Sightings {
   }
 }
 
-/** Returns the function that the client listener calls for each connection with a certificate. */
+/** Returns the functions that the client listener calls for each connection with a certificate. */
 export function describeCertificatesInUse(
   metrics: PrometheusMetrics,
   replica: Replica,
@@ -92,6 +96,10 @@ export function describeCertificatesInUse(
   pki: ManagedPki | undefined,
 ) {
   const sightings = new Sightings();
+  const rejected = new RecentClients<Pick<Sighting, "user" | "address" | "expiresMs" | "credential">>(
+    clock,
+    rejectionRetentionMs,
+  );
   metrics.beforeScrape(() => {
     const { settings, auth } = replica.machine;
     // An operator who has revoked a certificate needs no reminder of it, unless it may expire during a long overlap.
@@ -100,11 +108,12 @@ export function describeCertificatesInUse(
       (record) =>
         auth.user(nameOfText(record.user)) !== undefined && recordRevokedFromMs(settings, record) > tomorrowMs,
     );
-    const seen = sightings.list().filter(({ credential }) => revokedFromMs(settings, credential) > tomorrowMs);
-    const needed = new NeededCertificates(records, seen, clock.wallMs());
+    const isWanted = ({ credential }: Pick<Sighting, "credential">): boolean =>
+      revokedFromMs(settings, credential) > tomorrowMs;
+    const needed = new NeededCertificates(records, sightings.list().filter(isWanted), clock.wallMs());
     const all = needed.list().sort((a, b) => a.expiresMs - b.expiresMs);
     const expiring = firstOfEach(
-      all.filter(({ isExpiring }) => isExpiring),
+      [...rejected.list().filter(isWanted), ...all.filter(({ isExpiring }) => isExpiring)],
       ({ user, address }) => `${address} ${user}`,
     );
     metrics.replaceGauges(
@@ -121,8 +130,18 @@ export function describeCertificatesInUse(
     const rotation = pki?.rotationState();
     if (rotation !== undefined) describeRotation(metrics, rotation, all);
   });
-  return (socket: Socket, certificate: X509Certificate, user: string, address: string): void =>
-    sightings.add(socket, certificate, user, address, clock.wallMs());
+  return {
+    onClientCertificate(socket: Socket, certificate: X509Certificate, user: string, address: string): void {
+      rejected.delete({ user, address });
+      sightings.add(socket, certificate, user, address, clock.wallMs());
+    },
+    onExpiredCertificate(certificate: X509Certificate, address: string): void {
+      const [user, expiresMs] = [certificateNames(certificate).commonName, expiryMsOf(certificate)];
+      // Otherwise it is a CA that has expired.
+      if (expiresMs <= clock.wallMs())
+        rejected.add({ user, address, expiresMs, credential: credentialOf(certificate) });
+    },
+  };
 }
 
 function describeRotation(

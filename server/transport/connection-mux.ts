@@ -36,6 +36,8 @@ export interface ConnectionMuxOptions {
   readonly certificateGuard?: CertificateGuard;
   /** Called for each connection with a verified client certificate. */
   readonly onClientCertificate?: (socket: Socket, leaf: X509Certificate, commonName: string, address: string) => void;
+  /** Called for each client that is rejected because its certificate, which a trusted CA has signed, has expired. */
+  readonly onExpiredCertificate?: (leaf: X509Certificate, address: string) => void;
   /**
    * Charges connections to their users. `none` is for a listener whose clients never authenticate: at the connection limit, any of
    * them may be closed for a new one. Default: a connection is trusted once its protocol is known.
@@ -340,6 +342,8 @@ export class ConnectionMux {
   #onSecure(socket: TLSSocket, verification: ClientVerification, serves: ServedProtocols): void {
     this.#handshakes.leave(socket.remoteAddress, socket.remotePort);
     if (verification.kind === "rejected") {
+      if (verification.expired !== undefined)
+        this.#options.onExpiredCertificate?.(verification.expired, addressOf(peerOf(socket)));
       this.#rejectCertificate(socket, verification.rejection);
       return;
     }
@@ -350,7 +354,7 @@ export class ConnectionMux {
     };
     const rejection = chain[0] && this.#options.certificateGuard?.admit(socket, chain[0], evict);
     if (rejection !== undefined) {
-      this.#rejectCertificate(socket, rejection);
+      this.#rejectCertificate(socket, { ...rejection, user: certificate!.commonName });
       return;
     }
     const info = infoOf(socket, true, certificate);

@@ -312,7 +312,7 @@ export const descriptions: { readonly [name: string]: Description } = {
   },
   quorate_client_certificate_expiry_timestamp_seconds: {
     kind: "gauge",
-    help: "Unix time at which the certificate expires that a client would use after a restart. The address is empty if no client is known. Exported only in the last quarter of its lifetime, for at most 30 days and 100 clients.",
+    help: "Unix time at which the certificate expires that a client would use after a restart. The address is empty if no client is known. Exported only in the last quarter of its lifetime, for at most 30 days and 100 clients, and for an hour after a rejection of the expired certificate.",
     labels: ["user", "address"],
   },
   quorate_client_original_certificate_expiry_timestamp_seconds: {

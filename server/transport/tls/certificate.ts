@@ -1,6 +1,6 @@
 // Extracts the names and serial number of an X.509 certificate, in the forms used for authentication and CRL lookups.
 
-import type { X509Certificate } from "node:crypto";
+import { X509Certificate } from "node:crypto";
 import ipaddr from "ipaddr.js";
 import type { ClientCertificate } from "../call-context.ts";
 
@@ -20,6 +20,13 @@ export function certificateNames(certificate: X509Certificate): ClientCertificat
     ipAddresses: valuesOf("IP Address:").map(normalizeAddress),
   };
 }
+
+export const isIssuedBy = (certificate: X509Certificate, authority: X509Certificate): boolean =>
+  certificate.checkIssued(authority) && certificate.verify(authority.publicKey);
+
+/** Returns the certificates of a CA file. */
+export const authoritiesOf = (ca: Buffer | undefined): X509Certificate[] =>
+  ca === undefined ? [] : pemBlocks(ca, "(?:TRUSTED )?CERTIFICATE").map((der) => new X509Certificate(der));
 
 /** Returns the canonical form of an IP address, with IPv4-mapped addresses as IPv4. Returns other strings unchanged. */
 export const normalizeAddress = (address: string): string =>

@@ -4,7 +4,7 @@ import type { X509Certificate } from "node:crypto";
 import { isIP } from "node:net";
 import type { TLSSocket } from "node:tls";
 import type { ClientCertificate } from "../call-context.ts";
-import { certificateNames } from "./certificate.ts";
+import { certificateNames, isIssuedBy } from "./certificate.ts";
 import { type CertificateProblem, certificateRejection, type Rejection } from "./rejection.ts";
 import type { Revocations } from "./revocations.ts";
 
@@ -17,6 +17,8 @@ export interface ClientRules {
   readonly allowedHostnames: readonly string[];
   /** Undefined if no CRL file is configured. */
   readonly revocations: Revocations | undefined;
+  /** Returns the certificates of the CA file. @throws Error if one is malformed. */
+  readonly authorities: () => readonly X509Certificate[];
 }
 
 export type ClientVerification =
@@ -26,7 +28,16 @@ export type ClientVerification =
       /** The certificates that the client sent, leaf first. */
       readonly chain: readonly X509Certificate[];
     }
-  | { readonly kind: "rejected"; readonly rejection: Rejection };
+  | {
+      readonly kind: "rejected";
+      readonly rejection: Rejection;
+      /** Set if a trusted CA has signed the certificate, but it has expired. */
+      readonly expired?: X509Certificate | undefined;
+    };
+
+const maxLoggedNameLength = 128;
+/** Limits the signatures that a rejected client can make a member verify. */
+const maxChainLength = 4;
 
 /** Call this only once per connection: on Node.js 20 and 22, reading the client's chain removes it from the socket. */
 export function verifyClient(socket: TLSSocket, rules: ClientRules): ClientVerification {
@@ -34,15 +45,29 @@ export function verifyClient(socket: TLSSocket, rules: ClientRules): ClientVerif
   const chain = presentedCertificates(socket);
   const [leaf] = chain;
   if (leaf === undefined) return rejected({ kind: "missing" });
-  if (!socket.authorized) return rejected({ kind: "untrusted", code: String(socket.authorizationError) });
   try {
     const certificate = certificateNames(leaf);
-    const fault = rules.revocations?.check(chain) ?? checkAllowedNames(leaf, certificate.commonName, rules);
-    if (fault !== undefined) return rejected(fault);
-    return { kind: "accepted", certificate, chain };
+    const fault: CertificateProblem | undefined = socket.authorized
+      ? (rules.revocations?.check(chain) ?? checkAllowedNames(leaf, certificate.commonName, rules))
+      : { kind: "untrusted", code: String(socket.authorizationError) };
+    if (fault === undefined) return { kind: "accepted", certificate, chain };
+    const rejection = { ...certificateRejection(fault), user: certificate.commonName.slice(0, maxLoggedNameLength) };
+    // Node.js reports only the last error, so a forged certificate can have this code too.
+    const isExpired = fault.kind === "untrusted" && fault.code === "CERT_HAS_EXPIRED" && isSigned(chain, rules);
+    return { kind: "rejected", rejection, expired: isExpired ? leaf : undefined };
   } catch (error) {
     return rejected({ kind: "unreadable", message: error instanceof Error ? error.message : String(error) });
   }
+}
+
+/** Whether the signatures of `chain` lead to a trusted CA, whatever the validity periods. */
+function isSigned(chain: readonly X509Certificate[], { authorities }: ClientRules): boolean {
+  for (const [index, certificate] of chain.slice(0, maxChainLength).entries()) {
+    if (authorities().some((authority) => isIssuedBy(certificate, authority))) return true;
+    const issuer = chain[index + 1];
+    if (!issuer?.ca || !isIssuedBy(certificate, issuer)) break;
+  }
+  return false;
 }
 
 /** Returns a problem if the certificate's common name or SANs are not in the allow lists. */

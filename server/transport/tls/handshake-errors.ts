@@ -59,6 +59,6 @@ export function isProbe(socket: Socket): boolean {
 export function logRejection(logger: Logger, level: LogLevel, endpoint: string, socket: Socket, why: Rejection): void {
   const { servername } = socket as Socket & { readonly servername?: string | false | null };
   const origin = { "remote-addr": peerOf(socket), "server-name": servername || "" };
-  logger.log(level, `rejected connection on ${endpoint} endpoint`, { ...origin, error: why.error, reason: why.reason });
+  logger.log(level, `rejected connection on ${endpoint} endpoint`, { ...origin, ...why });
   socket.on("error", () => undefined);
 }

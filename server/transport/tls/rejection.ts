@@ -5,6 +5,8 @@ export interface Rejection {
   readonly reason: string;
   /** The equivalent error message of etcd or Go's crypto/tls. */
   readonly error: string;
+  /** The common name of the rejected certificate. It is only a claim unless a trusted CA has signed that. */
+  readonly user?: string;
 }
 
 export type CertificateProblem =

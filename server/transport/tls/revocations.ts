@@ -1,7 +1,7 @@
 // The certificates that a CRL file revokes, directly or through the CA that issued them.
-import { X509Certificate } from "node:crypto";
+import type { X509Certificate } from "node:crypto";
 import { startThread } from "../../lib/system/system-thread.ts";
-import { issuerKey, normalizeSerial, pemBlocks } from "./certificate.ts";
+import { authoritiesOf, isIssuedBy, issuerKey, normalizeSerial } from "./certificate.ts";
 import type { CrlResult, ParsedCrl } from "./crl-worker.ts";
 import type { CertificateProblem } from "./rejection.ts";
 
@@ -23,8 +23,7 @@ export class Revocations {
 
   private constructor(lists: readonly ParsedCrl[], ca: Buffer | undefined) {
     this.#lists = lists;
-    const trusted = ca === undefined ? [] : pemBlocks(ca, "(?:TRUSTED )?CERTIFICATE");
-    const authorities = trusted.map((der) => new X509Certificate(der));
+    const authorities = authoritiesOf(ca);
     for (const authority of authorities) if (this.#isListed(authority)) this.#authorities.add(authority);
     // The iteration also visits the entries that it adds.
     for (const revoked of this.#authorities) {
@@ -51,9 +50,6 @@ export class Revocations {
     });
   }
 }
-
-const isIssuedBy = (certificate: X509Certificate, authority: X509Certificate): boolean =>
-  certificate.checkIssued(authority) && certificate.verify(authority.publicKey);
 
 /** Recently parsed files, newest first. Every outgoing peer connection loads the CRL file, which rarely changes. */
 let cache: readonly { readonly file: Buffer; readonly result: Promise<CrlResult> }[] = [];

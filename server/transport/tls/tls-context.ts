@@ -2,12 +2,13 @@
 // connections. If the new files are invalid, the error is logged and the previous state is kept, because files are
 // often half-written during rotation.
 
-import { constants } from "node:crypto";
+import { constants, type X509Certificate } from "node:crypto";
 import { readFile, stat } from "node:fs/promises";
 import type { SecureVersion } from "node:tls";
 import { createSecureContext, type SecureContextOptions } from "node:tls";
 import type { Clock, Timer } from "../../lib/clock.ts";
 import type { Logger } from "../../lib/logger.ts";
+import { authoritiesOf } from "./certificate.ts";
 import type { ClientRules } from "./client-verifier.ts";
 import { Revocations } from "./revocations.ts";
 import { reissueIfNotYetValid } from "./self-signed.ts";
@@ -193,11 +194,13 @@ function secureOptionsOf(options: TlsOptions, { cert, key, ca }: Files): SecureC
 }
 
 async function rulesOf(options: TlsOptions, { crl, ca }: Files): Promise<ClientRules> {
+  let authorities: readonly X509Certificate[] | undefined;
   return {
     isCertificateRequired: isCertificateRequired(options),
     allowedCommonNames: options.allowedCommonNames ?? [],
     allowedHostnames: options.allowedHostnames ?? [],
     revocations: crl === undefined ? undefined : await Revocations.load(crl, ca),
+    authorities: () => (authorities ??= authoritiesOf(ca)),
   };
 }
 
