@@ -5,6 +5,8 @@ import { Cluster } from "./admin/cluster.ts";
 import { Maintenance } from "./admin/maintenance.ts";
 import { RawApi } from "./admin/raw.ts";
 import { CertificateRenewer } from "./call/certificate-renewer.ts";
+import { contextPathIn, withContextPath } from "./context.ts";
+import { FallbackFile } from "./call/fallback-file.ts";
 import { handshake } from "./call/handshake.ts";
 import { Membership } from "./call/membership.ts";
 import { clusterMethods, methodsByPath } from "./call/methods.ts";
@@ -127,6 +129,7 @@ export class Client
   readonly #pool: EndpointPool;
   readonly #invoker: UnaryInvoker;
   readonly #membership: Membership;
+  readonly #fallbackFile: FallbackFile | undefined;
   readonly #guard = new StoreGuard();
   readonly #budget: RetryBudget;
   readonly #renewer: CertificateRenewer | undefined;
@@ -164,6 +167,7 @@ export class Client
         handshake(connection, endpoint, {
           ...options,
           invoker: this.#invoker,
+          saved: this.#fallbackFile?.saved,
           timeoutMs: this.#connectTimeoutMs,
           hedgeDelayMs: settings.connection.deadAfterMs / 10,
         }),
@@ -190,7 +194,9 @@ export class Client
     if (credentials !== undefined)
       this.#invoker = anonymous.withTokens(createTokenSource(anonymous, credentials, this.logger));
     else this.#invoker = token === undefined ? anonymous : anonymous.withTokens(fixedToken(token));
-    this.#membership = new Membership(this.#invoker, settings.connectTimeoutMs);
+    const contextPath = options.followMembership === false ? undefined : contextPathIn(options);
+    this.#fallbackFile = contextPath === undefined ? undefined : new FallbackFile(contextPath, this.#invoker, this.logger);
+    this.#membership = new Membership(this.#invoker, settings.connectTimeoutMs, this.#fallbackFile);
     this.#watchLogger = this.logger?.child?.({ part: "watch" });
     this.#mux = new WatchMux(this.#invoker, this.#watchLogger, settings.connectTimeoutMs, settings.connection);
     this.#namespace = options.namespace === undefined ? empty : Uint8Array.from(keyBytes(options.namespace));
@@ -311,8 +317,9 @@ export class Client
   clone(options: Partial<ClientOptions> = {}): Client {
     const { endpoints, fallbacks, isOnFallback } = this.#pool;
     const isSameCluster = options.endpoints === undefined;
+    const urls = endpoints.map(({ address }) => address.url);
     const defaults = isSameCluster
-      ? { endpoints: endpoints.map(({ address }) => address.url) }
+      ? { endpoints: withContextPath(urls, contextPathIn(this.#options)) }
       : { followMembership: false };
     const clone = new Client({ ...this.#options, ...defaults, ...options });
     clone.work.join(this.work.group);

@@ -6,8 +6,10 @@ import { dirname, join, resolve } from "node:path";
 import { parseAddress } from "./connection/address.ts";
 import { rememberContext } from "./connection/tls-source.ts";
 import { InvalidArgumentError } from "./errors.ts";
+import { sharedState } from "./internal/copies.ts";
 import { checkOptions } from "./internal/options.ts";
 import { parseServicePrefix } from "./internal/service-prefix.ts";
+import type { ClientOptions } from "./options.ts";
 
 export type Environment = { readonly [name: string]: string | undefined };
 
@@ -22,6 +24,18 @@ export interface ContextFile {
   readonly username?: string;
   readonly password?: string;
   readonly token?: string;
+  /** Written by a client that follows the membership. */
+  readonly fallbacks?: SavedFallbacks;
+}
+
+/** The fallbacks of a client, and the cluster that they must belong to. */
+export interface SavedFallbacks {
+  readonly urls: readonly string[];
+  /** The file's `endpoints` at the time. The fallbacks are ignored with others, which may lead to other keys. */
+  readonly learnedFrom: readonly string[];
+  /** Hexadecimal. */
+  readonly clusterId: string;
+  readonly lineageId?: number;
 }
 
 /** A valid context. Its endpoints are normalized URLs, and its paths are absolute. */
@@ -84,6 +98,16 @@ export function readContext(nameOrPath: string, env: Environment): Context {
   return context;
 }
 
+const contextPaths = sharedState(globalThis, "context-paths", () => new WeakMap<object, string>());
+
+/** Returns `endpoints`, and notes that a client with this array finds its fallbacks in the context file at `path`. */
+export function withContextPath(endpoints: readonly string[], path: string | undefined): readonly string[] {
+  if (path !== undefined) contextPaths.set(endpoints, path);
+  return endpoints;
+}
+
+export const contextPathIn = ({ endpoints }: ClientOptions): string | undefined => contextPaths.get(Object(endpoints));
+
 /** Returns the TLS settings that the file has now, if they are newer credentials of the same user. */
 function replacementOf({ name, path, tls }: Context): ContextFile["tls"] {
   if (tls?.cert === undefined) return undefined;
@@ -97,7 +121,8 @@ function replacementOf({ name, path, tls }: Context): ContextFile["tls"] {
   }
 }
 
-function readContextFile(nameOrPath: string, path: string): Context {
+/** Like {@link readContext}, for a file that is read again. */
+export function readContextFile(nameOrPath: string, path: string): Context {
   try {
     const stats = statSync(path, { throwIfNoEntry: false });
     if (stats === undefined) throw new Error(`${path} does not exist; create it with quorate context set`);
@@ -127,8 +152,8 @@ export function parseContext(text: string, dir: string): ContextFile {
   }
   // A reader that ignored an unknown field could connect with weaker settings.
   const fields = ["version", "endpoints", "namespace", "servicePrefix", "tls", "username", "password", "token"];
-  checkOptions(file, fields, "context");
-  const { version: _, endpoints, tls, ...texts } = file;
+  checkOptions(file, [...fields, "fallbacks"], "context");
+  const { version: _, endpoints, tls, fallbacks, ...texts } = file;
   if (typeof tls === "string") throw new InvalidArgumentError("invalid tls: expected an object");
   checkOptions(tls, tlsFields, "tls");
   for (const [name, value] of [...Object.entries(texts), ...Object.entries(tls ?? {})]) {
@@ -136,8 +161,9 @@ export function parseContext(text: string, dir: string): ContextFile {
       throw new InvalidArgumentError(`invalid ${name}: expected a non-empty string`);
     }
   }
-  if (!Array.isArray(endpoints) || endpoints.length === 0 || endpoints.some((url) => typeof url !== "string")) {
-    throw new InvalidArgumentError("invalid endpoints: expected at least one client URL");
+  if (!isUrlList(endpoints)) throw new InvalidArgumentError("invalid endpoints: expected at least one client URL");
+  if (fallbacks !== undefined && !(isUrlList(fallbacks?.urls) && /^[0-9a-f]{1,16}$/.test(fallbacks.clusterId))) {
+    throw new InvalidArgumentError("invalid fallbacks: expected URLs and a cluster ID; delete this field");
   }
   if (file.username === undefined ? file.password !== undefined : file.token !== undefined) {
     throw new InvalidArgumentError("invalid login: expected a username with an optional password, or a token");
@@ -145,7 +171,7 @@ export function parseContext(text: string, dir: string): ContextFile {
   checkNamespace(file.namespace ?? "");
   parseServicePrefix(file.servicePrefix);
   const urls = endpoints.map((endpoint) => urlOf(endpoint, tls !== undefined));
-  if (tls !== undefined && !urls.every((url) => parseAddress(url).isTls)) {
+  if (tls !== undefined && ![...urls, ...(fallbacks?.urls ?? [])].every((url) => parseAddress(url).isTls)) {
     throw new InvalidArgumentError("invalid endpoints: the context has TLS settings, so they must use https://");
   }
   const absolute = Object.entries(tls ?? {}).map(([name, value]) => [
@@ -158,6 +184,9 @@ export function parseContext(text: string, dir: string): ContextFile {
     ...(tls === undefined ? {} : { tls: Object.fromEntries(absolute) }),
   };
 }
+
+const isUrlList = (urls: unknown): boolean =>
+  Array.isArray(urls) && urls.length > 0 && urls.every((url) => typeof url === "string");
 
 const urlOf = (endpoint: string, isTls: boolean): string =>
   parseAddress(isTls && !/:\/\/|^unixs?:/.test(endpoint) ? `https://${endpoint}` : endpoint).url;

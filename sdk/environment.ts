@@ -1,5 +1,5 @@
 // Reads connection settings from the environment variables of the command line client.
-import { type Context, checkNamespace, clusterSettings, endpointsIn, readContext } from "./context.ts";
+import { type Context, checkNamespace, clusterSettings, endpointsIn, readContext, withContextPath } from "./context.ts";
 import { InvalidArgumentError } from "./errors.ts";
 import type { ClientOptions, TlsOptions } from "./options.ts";
 
@@ -67,7 +67,7 @@ function clusterOf(context: Context, overrides: Partial<ClientOptions>, read: Re
     );
   }
   const tls = overrides.tls ?? context.tls;
-  return { ...(tls === undefined ? {} : { tls }), endpoints };
+  return { ...(tls === undefined ? {} : { tls }), endpoints: withContextPath(endpoints, context.path) };
 }
 
 function readCluster(overrides: Partial<ClientOptions>, read: Read): Cluster {

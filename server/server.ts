@@ -42,6 +42,7 @@ import { prepareForTransfers } from "./lib/system/system-thread.ts";
 import { type MemberAudit, openAudit } from "./member/audit.ts";
 import { startAutoMaintenance } from "./member/auto-maintenance.ts";
 import { certificatesOf, openTls } from "./member/certificates.ts";
+import { describeOutdatedContexts } from "./member/outdated-contexts.ts";
 import { describeCertificatesInUse } from "./member/certificates-in-use.ts";
 import { createClientHttpHandler, guardMemberHttp } from "./member/client-http-handler.ts";
 import { type ConnectionLimits, connectionLimits } from "./member/connection-limits.ts";
@@ -630,6 +631,7 @@ async function openServices(
     clusterId: identity.clusterId,
     replica,
     checkPeerUrls: peerUrlChecker(config, replica),
+    onMemberList: describeOutdatedContexts(metrics, env.clock),
     storeSizeBytes: () => core.backend.sizeBytes(),
     hasDivergedPeer: () => core.peerVerifier.hasDivergedPeer,
     snapshots,

@@ -712,7 +712,6 @@ test("the SDK and the recipes recognize the objects of another copy of the packa
   assert.deepEqual(unbranded.sort(), classesPerCopy, "use brand of sdk/internal/copies.ts");
   // The private members of an object from another copy are not accessible. These objects come from the same copy.
   const ownObjects = [
-    "sdk/call/store-guard.ts other",
     "sdk/client.ts clone",
     "sdk/connection/connection.ts connection",
   ];

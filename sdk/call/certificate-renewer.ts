@@ -2,10 +2,9 @@
 // same, so processes that share the files can replace them in any order.
 
 import { createHash, X509Certificate } from "node:crypto";
-import { constants } from "node:fs";
-import { access, lstat, readFile, realpath, stat, statfs } from "node:fs/promises";
+import { readFile, realpath } from "node:fs/promises";
 import { hostname } from "node:os";
-import { dirname, resolve } from "node:path";
+import { resolve } from "node:path";
 import { CertificatesDefinition } from "../../proto/gen/quoratepb/certificate.ts";
 import {
   filesOf,
@@ -16,12 +15,12 @@ import {
   withRenewal,
 } from "../connection/tls-source.ts";
 import { runDetached } from "../internal/async-context.ts";
-import { replaceFile } from "../internal/atomic-file.ts";
 import { type Timer, waitAtMost } from "../internal/clock.ts";
 import { expiryMsOf, firstIssuedMsOf, renewalTtlMsOf } from "../internal/renewable-certificate.ts";
 import { warn } from "../internal/warn.ts";
 import type { Logger } from "../logger.ts";
 import type { TlsOptions, TlsSource } from "../options.ts";
+import { checkOnVolume, isInContainerLayer, replaceCredentialFile } from "./credential-file.ts";
 import { method } from "./methods.ts";
 import type { UnaryInvoker } from "./unary-invoker.ts";
 
@@ -34,8 +33,6 @@ export interface CertificateRenewerOptions {
 // Repeating a renewal does no harm.
 const renewMethod = method(CertificatesDefinition, CertificatesDefinition.methods.certificateRenew, "read");
 const storedMethod = method(CertificatesDefinition, CertificatesDefinition.methods.certificateStored, "read");
-/** The `statfs` type of Linux's overlayfs, which holds the writable layer of a container. */
-const overlayFileSystem = 0x794c7630;
 /** The files may be replaced, and timers are paused while the machine is suspended. */
 const maxCheckIntervalMs = 3_600_000;
 /** Closing a client waits for that report, which is rarely needed. */
@@ -86,6 +83,8 @@ export class CertificateRenewer {
           this.#durable = stored;
           this.#inherited = mayBeRenewal(current, ttlMs) ? stored : undefined;
         }
+        // Another process may have overwritten the renewal when it stored its fallbacks.
+        if (this.#durable !== undefined && isRenewalOf(this.#durable, stored)) this.#durable = stored;
         if (expiryMsOf(current) - clock.wallMs() <= ttlMs / 2) await this.#renew(current);
         if (await this.#store()) await this.#reportStored();
         await this.#reportInherited();
@@ -123,8 +122,7 @@ export class CertificateRenewer {
       const { cert, ca } = await filesOf(source);
       if (cert === undefined) throw new Error("it is not from a file");
       await store(cert, renewal);
-      if (await isInContainerLayer(cert.path))
-        throw new Error(`${cert.path} is not on a volume, so a new container starts with the original`);
+      await checkOnVolume(cert.path);
       if (ca === undefined) return true;
       await store(ca, renewal).catch((error: unknown) =>
         this.#warn(`failed to store the extended CA certificate: ${causeOf(error)}; replace ${ca.path}`),
@@ -184,8 +182,6 @@ const isRenewalOf = (next: X509Certificate, old: X509Certificate | undefined): b
 const mayBeRenewal = (certificate: X509Certificate, ttlMs: number): boolean =>
   expiryMsOf(certificate) - firstIssuedMsOf(certificate.serialNumber) > ttlMs * 1.25;
 
-const isInContainerLayer = async (path: string): Promise<boolean> => (await statfs(path)).type === overlayFileSystem;
-
 /** Lets the cluster tell the copies of a certificate apart. Empty if it is not from a file. */
 async function fileIdOf(source: TlsSource): Promise<string> {
   const { cert } = await filesOf(source);
@@ -194,15 +190,6 @@ async function fileIdOf(source: TlsSource): Promise<string> {
     .update(`${hostname()}:${resolve(cert.path)}`)
     .digest("hex")
     .slice(0, 16);
-}
-
-/** @throws Error if this process must not or cannot replace the file at a real path. */
-async function checkReplaceable(path: string): Promise<void> {
-  await access(path, constants.W_OK);
-  // The owner of a directory could replace its entry with a link, and so redirect a write by root.
-  for (let dir = dirname(path); process.geteuid?.() === 0 && dir !== dirname(dir); dir = dirname(dir)) {
-    if ((await lstat(dir)).uid !== 0) throw new Error(`this process is root, and ${dir} belongs to another user`);
-  }
 }
 
 /** Replaces the older copies of the renewed certificates in a PEM file or a context file, and keeps everything else. */
@@ -215,7 +202,5 @@ async function store(file: { readonly path: string; readonly isContext: boolean 
   };
   const updated = format((pem) => withRenewal(pem, renewal));
   if (updated === format((pem) => pem)) return;
-  await checkReplaceable(path);
-  const { mode, uid, gid } = await stat(path);
-  await replaceFile(path, updated, { mode: mode & 0o777, owner: { uid, gid }, isShared: true });
+  await replaceCredentialFile(path, updated);
 }

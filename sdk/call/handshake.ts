@@ -5,6 +5,7 @@ import type { Connection } from "../connection/connection.ts";
 import type { Endpoint, HandshakeResult } from "../connection/endpoint.ts";
 import { CallFailure, grpcStatus, ProxyFailure } from "../connection/grpc-status.ts";
 import { hedge } from "../connection/hedge.ts";
+import type { SavedFallbacks } from "../context.ts";
 import type { StoreMismatchError } from "../errors.ts";
 import { sleep } from "../internal/clock.ts";
 import type { ClientOptions } from "../options.ts";
@@ -15,6 +16,8 @@ import type { UnaryInvoker } from "./unary-invoker.ts";
 
 export interface HandshakeOptions extends Pick<ClientOptions, "credentials" | "token"> {
   readonly invoker: UnaryInvoker;
+  /** Identifies the cluster of the fallbacks until the client has reached a member. */
+  readonly saved: SavedFallbacks | undefined;
   readonly timeoutMs: number;
   /** How long a request may go without a response before it is also sent again. */
   readonly hedgeDelayMs: number;
@@ -36,6 +39,9 @@ const inconclusiveStatuses: ReadonlySet<number> = new Set([
   grpcStatus.internal,
   grpcStatus.unavailable,
 ]);
+
+const notMember = (url: string): CallFailure =>
+  new CallFailure(grpcStatus.unavailable, `${url}: not identified as a member of this cluster`, "unsent");
 
 /** Throws {@link StoreMismatchError} if the member must not be used. */
 export async function handshake(
@@ -71,18 +77,26 @@ export async function handshake(
   ]);
   const found = lineage && lineageMethod.response.decode(lineage);
   const hasLineage = found !== undefined;
+  const member = status && StatusResponse.decode(status);
+  const identify = async () => found?.header ?? member?.header ?? (await watchHeader(connection, timeoutMs));
+  if (isFallback && guard.clusterId === undefined) {
+    const clusterId = (await identify())?.clusterId;
+    const { saved } = options;
+    if (saved === undefined || clusterId?.toString(16) !== saved.clusterId || found?.lineageId !== saved.lineageId)
+      throw notMember(url);
+    // A configured endpoint that has responded meanwhile takes precedence.
+    if (guard.clusterId === undefined) guard.inherit({ clusterId, lineageId: saved.lineageId });
+  }
   // A fallback must match the lineage of the configured endpoints. If they reported none, it must not define one.
   if (hasLineage) guard.checkLineage(found, url, { mayAdopt: !isFallback });
   if (hasLineage && !connection.isDirect) void monitorLineage(connection, found);
-  const member = status && StatusResponse.decode(status);
   // A fallback gets no password or token until it has identified itself. A configured address may have been reassigned
   // too, which is checked as soon as the client could do without it.
   if (invoker.pool.fallbacks.length > 0) {
-    const header = found?.header ?? member?.header ?? (await watchHeader(connection, timeoutMs));
+    const header = await identify();
     guard.check(header, url, "notApplied");
     const isMember = header?.clusterId === guard.clusterId && found?.lineageId === guard.lineageId;
-    if (isFallback && !isMember)
-      throw new CallFailure(grpcStatus.unavailable, `${url}: not identified as a member of this cluster`, "unsent");
+    if (isFallback && !isMember) throw notMember(url);
   }
   if (member === undefined) {
     // The first real response will verify the store.

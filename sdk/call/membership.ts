@@ -13,6 +13,7 @@ import { InvalidArgumentError } from "../errors.ts";
 import { runDetached } from "../internal/async-context.ts";
 import type { Timer } from "../internal/clock.ts";
 import { dialsOwnMachine } from "../internal/loopback.ts";
+import type { FallbackFile } from "./fallback-file.ts";
 import { clusterMethods } from "./methods.ts";
 import { isTokenRejected } from "./server-errors.ts";
 import type { UnaryInvoker } from "./unary-invoker.ts";
@@ -48,6 +49,7 @@ function tcpAddresses(urls: readonly string[]): readonly Address[] {
 export class Membership {
   readonly #invoker: UnaryInvoker;
   readonly #timeoutMs: number;
+  readonly #file: FallbackFile | undefined;
   #timer: Timer | undefined;
   /** The configured endpoints whose address a member has advertised as its own. */
   readonly #advertised = new WeakSet<Endpoint>();
@@ -56,7 +58,8 @@ export class Membership {
   /** The last request that failed authentication. Repeating it would only fill the member's audit log. */
   #rejected: { readonly connection: Connection; readonly token: string | undefined } | undefined;
 
-  constructor(invoker: UnaryInvoker, timeoutMs: number) {
+  constructor(invoker: UnaryInvoker, timeoutMs: number, file: FallbackFile | undefined) {
+    this.#file = file;
     this.#invoker = invoker;
     this.#timeoutMs = timeoutMs;
   }
@@ -71,7 +74,9 @@ export class Membership {
       const list = connection && (await runDetached(() => this.#read(connection, false)));
       if (this.#timer !== timer) return;
       this.start(intervalMs);
-      if (list !== undefined) this.adopt(list);
+      if (list === undefined) return;
+      this.adopt(list);
+      await this.#file?.save();
     });
   }
 
@@ -93,8 +98,9 @@ export class Membership {
     if (this.#rejected?.connection === connection && this.#rejected.token === token) return undefined;
     const { path, request, response } = clusterMethods.memberList;
     const message = request.encode({ linearizable }).finish();
+    const options = { metadata: { ...metadata, ...this.#file?.metadata }, timeoutMs: this.#timeoutMs };
     try {
-      const list = response.decode(await connection.unary(path, message, { metadata, timeoutMs: this.#timeoutMs }));
+      const list = response.decode(await connection.unary(path, message, options));
       return list.header?.clusterId === invoker.guard.clusterId ? list : undefined;
     } catch (error) {
       if (error instanceof CallFailure && isTokenRejected(error)) {

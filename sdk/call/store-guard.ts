@@ -65,9 +65,9 @@ export class StoreGuard {
   }
 
   /** Expects the same cluster as `other`. Call it before the first response. */
-  inherit(other: StoreGuard): void {
-    this.#clusterId = other.#clusterId;
-    this.#lineageId = other.#lineageId;
+  inherit(other: Pick<StoreGuard, "clusterId" | "lineageId">): void {
+    this.#clusterId = other.clusterId;
+    this.#lineageId = other.lineageId;
   }
 
   /** Whether a mismatching store is a restore of the current one, and is ahead of every revision seen. */

@@ -20,7 +20,7 @@ interface FileAttributes {
 /** The errors of replacing a file that is a mount point, or whose directory this process cannot change. */
 const irreplaceableCodes = ["EBUSY", "EROFS", "EACCES", "EPERM"];
 /** More than the texts of a shared file differ in length, so each write covers all others. */
-const sharedMarginBytes = 64;
+const sharedMarginBytes = 4096;
 
 /**
  * Replaces a file atomically, creating missing parent directories. A file that cannot be renamed over, such as one that

@@ -2,7 +2,7 @@
 
 import { readFileSync, statSync } from "node:fs";
 import { parseAddress } from "../../../sdk/connection/address.ts";
-import { checkNamespace, readContext } from "../../../sdk/context.ts";
+import { checkNamespace, readContext, withContextPath } from "../../../sdk/context.ts";
 import type { Client, ClientOptions, Logger, TlsOptions } from "../../../sdk/index.ts";
 import type { Credentials } from "../../../sdk/internal.ts";
 import { type Side, withTlsFlags } from "../credentials/tls-advice.ts";
@@ -82,7 +82,8 @@ export function connectTo(
     options.tls !== undefined ||
     !flags.boolean("insecure-transport") ||
     flags.context?.endpoints.some((url) => url.startsWith("https:")) === true;
-  return connect({ ...options, tls: reloadingTls(flags, "", options.tls), endpoints: withScheme(endpoints, isTls) });
+  const urls = withContextPath(withScheme(endpoints, isTls), flags.context?.path);
+  return connect({ ...options, tls: reloadingTls(flags, "", options.tls), endpoints: urls });
 }
 
 /** The files are read for every connection, so that a long-running command outlives its certificate, and can renew it. */
@@ -109,7 +110,7 @@ export async function connectToContext(name: string, flags: FlagValues, io: Io, 
   const prompt = (): Promise<string> => promptPassword(`Password for context ${name}:`, io);
   return connect({
     ...readTimes(flags),
-    endpoints,
+    endpoints: withContextPath(endpoints, context.path),
     namespace: toBytes(checkNamespace(namespace ?? context.namespace ?? "")),
     ...(tls === undefined ? {} : { tls }),
     ...(username === undefined ? {} : { credentials: { username, password: password ?? (await prompt()) } }),

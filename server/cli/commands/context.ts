@@ -117,8 +117,9 @@ const set: Command = {
       ? flags.string("service-prefix") || undefined
       : old.servicePrefix;
     const [tls, login] = [await tlsOf(context, old.tls), await loginOf(context, old)];
+    const fallbacks = flags.isGiven("endpoints") ? undefined : old.fallbacks;
     const file = parseContext(
-      JSON.stringify({ version: 1, endpoints, namespace, servicePrefix, tls, ...login }),
+      JSON.stringify({ version: 1, endpoints, namespace, servicePrefix, tls, ...login, fallbacks }),
       dirname(path),
     );
     const isLoginGiven = ["user", "password", "auth-jwt-token", "prompt-password"].some((one) => flags.isGiven(one));

@@ -320,6 +320,11 @@ export const descriptions: { readonly [name: string]: Description } = {
     help: "Unix time at which a certificate expires whose user has stored renewals or a newer file, and with it every copy of the original file. Exported for the same period.",
     labels: ["user"],
   },
+  quorate_client_context_outdated: {
+    kind: "gauge",
+    help: "1 for each client, at most 100, that cannot start again: no endpoint in its context file works, and it cannot store the current members there.",
+    labels: ["user", "address", "path"],
+  },
   quorate_ca_rotation_step: {
     kind: "gauge",
     help: "1 for the last step of a CA rotation on this member: trust, sign, finish (until it restarts) or none. The label ca identifies its newest CA. Exported only with managed certificates.",

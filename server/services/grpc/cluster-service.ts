@@ -8,6 +8,7 @@ import type { Member } from "../../core/state/cluster/member-codec.ts";
 import { memberIdOf } from "../../core/state/cluster/member-id.ts";
 import type { MembershipCommand } from "../../core/state/command.ts";
 import type { Clock } from "../../lib/clock.ts";
+import type { CallContext } from "../../transport/call-context.ts";
 import type { Caller } from "../auth/caller.ts";
 import { type BoundService, bindService } from "./bound-service.ts";
 import { toErrorAfterWrite } from "./errors.ts";
@@ -21,6 +22,7 @@ export interface ClusterServiceOptions extends ServiceOptions {
   readonly maxLearners: number;
   /** Returns the reason why a new member could not work with these peer URLs, if any. Default: no check. */
   readonly checkPeerUrls?: ((peerUrls: readonly string[]) => Promise<string | undefined>) | undefined;
+  readonly onMemberList?: ((context: CallContext) => void) | undefined;
 }
 
 const path = (method: string): string => `/${ClusterDefinition.fullName}/${method}`;
@@ -37,7 +39,8 @@ export function createClusterService(options: ClusterServiceOptions): BoundServi
   }
 
   return bindService(ClusterDefinition, {
-    memberList: interceptor.unary(path("MemberList"), async ({ linearizable }) => {
+    memberList: interceptor.unary(path("MemberList"), async ({ linearizable }, context) => {
+      options.onMemberList?.(context);
       await (linearizable ? replica.readBarrier() : replica.localBarrier());
       return { header: fields(), members: members() };
     }),

@@ -10,7 +10,7 @@ import type { CheckContext, EndpointProbes } from "./doctor/check-context.ts";
 import { checkFeatureVersion, checkLeader, checkLearners, checkProgress, checkVersions } from "./doctor/consensus.ts";
 import { checkClocks, checkDescriptors, checkDisks } from "./doctor/machines.ts";
 import { checkMoves, movesOf } from "./doctor/moves.ts";
-import { checkAddresses, checkPeerLinks } from "./doctor/network.ts";
+import { checkAddresses, checkContexts, checkPeerLinks } from "./doctor/network.ts";
 import { checkPrefixQuotas } from "./doctor/prefix-quotas.ts";
 import { checkQuorum } from "./doctor/quorum.ts";
 import { checkReachability } from "./doctor/reachability.ts";
@@ -51,6 +51,7 @@ const checks: readonly ((context: CheckContext) => readonly Finding[])[] = [
   checkClocks,
   checkDescriptors,
   checkAddresses,
+  checkContexts,
   checkCertificates,
   checkCaRotation,
 ];

@@ -63,6 +63,8 @@ export interface MemberMetrics {
   readonly caRotation: { readonly step: string; readonly ca: string } | undefined;
   /** `missing` is `trust` or `certificate`. */
   readonly clientsOnOldCa: readonly { readonly user: string; readonly address: string; readonly missing: string }[];
+  /** The clients whose context file names no working endpoint. */
+  readonly outdatedContexts: readonly { readonly user: string; readonly address: string; readonly path: string }[];
   /** Whether the member manages its certificates, but snapshots do not contain the CAs. */
   readonly lacksRecoveryKey: boolean;
   /** `undefined` if the member has no backup location. */
@@ -211,6 +213,11 @@ function certificatesOf(samples: Samples) {
     originalCertificates: seriesOf("quorate_client_original_certificate_expiry_timestamp_seconds").map(
       ({ label, value }) => ({ user: label("user"), endsAtMs: value * 1000 }),
     ),
+    outdatedContexts: seriesOf("quorate_client_context_outdated").map(({ label }) => ({
+      user: label("user"),
+      address: label("address"),
+      path: label("path"),
+    })),
     caRotation: rotation && { step: rotation.label("step"), ca: rotation.label("ca") },
     clientsOnOldCa: seriesOf("quorate_client_on_old_ca").map(({ label }) => ({
       user: label("user"),

@@ -228,6 +228,8 @@ export const messagesZh = {
     "{from} 无法通过 {toUrls} 连接 {to}，尽管两者都在运行。请放通该方向的连接；如果已放通，请检查该对等 URL 及其证书。若该地址是新的，{from} 可能只知道旧地址：请使用 --moved-members 重启它。",
   "peer.connected": "所有成员均已相互连接。",
   "port.good": "所有客户端 URL 都接受来自本机的连接。",
+  "context.outdated":
+    "位于 {address} 的客户端 {user} 将无法再次启动：其文件 {path} 中的端点均不可用，而该文件只读或不在存储卷上。请用 quorate context set 设置当前的端点，然后重新部署该文件。",
   "certificate.expired": "{url} 的证书已于 {date} 过期。请替换其证书和私钥文件，无需重启。",
   "certificate.expiring":
     "{url} 的证书将于 {date} 过期，还剩 {leftSeconds}。请替换其证书和私钥文件，无需重启。如果它本应自动续期，成员的日志会给出原因。",

@@ -253,6 +253,8 @@ export const texts = {
     "{from} cannot connect to {to} at {toUrls}, although both are running. Allow connections in that direction; if they are allowed, check that peer URL and its certificate. If the URL is new, {from} may know only the old one: restart it with --moved-members.",
   "peer.connected": "All members are connected to each other.",
   "port.good": "All client URLs accept connections from this host.",
+  "context.outdated":
+    "The client {user} at {address} cannot start again: no endpoint in its file {path} works, and the file is read-only or not on a volume. Set the current endpoints with quorate context set, and deploy the file again.",
   "certificate.expired":
     "The certificate at {url} expired on {date}. Replace its certificate and key files; no restart is needed.",
   "certificate.expiring":

@@ -3,6 +3,7 @@ import { shellQuote } from "../../../lib/shell-quote.ts";
 import type { MemberReport } from "../cluster-report.ts";
 import { type Finding, finding } from "../finding.ts";
 import { clusterCommand } from "./advice.ts";
+import { distinctClients } from "./certificates.ts";
 import { type CheckContext, hostOf, isLocalOnlyUrl, nameOf } from "./check-context.ts";
 import { movesOf } from "./moves.ts";
 
@@ -73,4 +74,11 @@ function routableUrlOf({ endpoint, clientUrls }: MemberReport, peerUrl: string):
   const clientUrl = [endpoint ?? "", ...clientUrls].find((url) => /^https?:/.test(url) && !isLocalOnlyUrl(url));
   if (clientUrl === undefined || !URL.canParse(clientUrl)) return undefined;
   return peerUrl.replace(/\/\/.*:/, `//${new URL(clientUrl).hostname}:`);
+}
+
+export function checkContexts({ report }: CheckContext): readonly Finding[] {
+  const clients = report.members.flatMap(({ metrics }) => metrics?.outdatedContexts ?? []);
+  return distinctClients(clients, ({ user, path }) => `${user} ${path}`).map(({ user, address, path }) =>
+    finding("warning", "context.outdated", { user: JSON.stringify(user), address, path: JSON.stringify(path) }),
+  );
 }
