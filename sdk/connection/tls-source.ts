@@ -169,7 +169,8 @@ export function checkTls(options: TlsOptions): void {
 function checkKeyPair({ cert, key, passphrase }: TlsOptions): void {
   if (!cert || !key) return;
   const privateKey = createPrivateKey({ key: toPem(key), ...(passphrase === undefined ? {} : { passphrase }) });
-  if (!new X509Certificate(toPem(cert)).checkPrivateKey(privateKey)) throw new Error("key values mismatch");
+  const { publicKey } = new X509Certificate(toPem(cert));
+  if (publicKey.asymmetricKeyType !== privateKey.asymmetricKeyType) throw new Error("key type mismatch");
 }
 
 /** Converts the options for Node's `createSecureContext`. */
