@@ -69,7 +69,7 @@ export interface RecipeDiagnostics {
   };
   /** Published when a configuration is applied or rejected, or a fallback is used. */
   "quorate:config": {
-    readonly event: "applied" | "rejected" | "recovered" | "earlier-release" | "last-good" | "incomplete";
+    readonly event: "applied" | "rejected" | "recovered" | "earlier-release" | "last-good" | "survivor" | "incomplete";
     /** The store revision that this reflects. */
     readonly revision: bigint;
     /** The affected paths. Values are never published. */

@@ -5,7 +5,6 @@ import { Cluster } from "./admin/cluster.ts";
 import { Maintenance } from "./admin/maintenance.ts";
 import { RawApi } from "./admin/raw.ts";
 import { CertificateRenewer } from "./call/certificate-renewer.ts";
-import { contextPathIn, withContextPath } from "./context.ts";
 import { FallbackFile } from "./call/fallback-file.ts";
 import { handshake } from "./call/handshake.ts";
 import { Membership } from "./call/membership.ts";
@@ -22,6 +21,7 @@ import type { Endpoint } from "./connection/endpoint.ts";
 import { EndpointPool, type PoolState } from "./connection/endpoint-pool.ts";
 import { CallFailure } from "./connection/grpc-status.ts";
 import { checkTls } from "./connection/tls-source.ts";
+import { contextPathIn, withContextPath } from "./context.ts";
 import { type Duration, toMs } from "./duration.ts";
 import { ClosedError, InvalidArgumentError, QuorateError, type StoreMismatchError } from "./errors.ts";
 import { createDeferred, raceAbort } from "./internal/abort.ts";
@@ -47,7 +47,9 @@ import type { Logger } from "./logger.ts";
 import type { CallOptions, ClientOptions, SessionOptions } from "./options.ts";
 import { RetryBudget } from "./retry.ts";
 import { Collection } from "./watch/collection.ts";
+import { type SurvivorOptions, survivorSnapshot } from "./watch/survivor-snapshot.ts";
 import { Watch } from "./watch/watch.ts";
+import type { WatchBatch } from "./watch/watch-event.ts";
 import { WatchMux } from "./watch/watch-mux.ts";
 import type { WatchOptions } from "./watch/watch-options.ts";
 
@@ -195,7 +197,8 @@ export class Client
       this.#invoker = anonymous.withTokens(createTokenSource(anonymous, credentials, this.logger));
     else this.#invoker = token === undefined ? anonymous : anonymous.withTokens(fixedToken(token));
     const contextPath = options.followMembership === false ? undefined : contextPathIn(options);
-    this.#fallbackFile = contextPath === undefined ? undefined : new FallbackFile(contextPath, this.#invoker, this.logger);
+    this.#fallbackFile =
+      contextPath === undefined ? undefined : new FallbackFile(contextPath, this.#invoker, this.logger);
     this.#membership = new Membership(this.#invoker, settings.connectTimeoutMs, this.#fallbackFile);
     this.#watchLogger = this.logger?.child?.({ part: "watch" });
     this.#mux = new WatchMux(this.#invoker, this.#watchLogger, settings.connectTimeoutMs, settings.connection);
@@ -286,6 +289,12 @@ export class Client
     return new Collection(this.#startWatch<T>(keys, { ...options, snapshot: true, ref: false }));
   }
 
+  /** @internal See {@link survivorSnapshot}. Returns `undefined` at once unless the client is `lazy`. */
+  async survivorSnapshot<T>(keys: KeyOrRange, options: SurvivorOptions<T>): Promise<WatchBatch<T> | undefined> {
+    if (!this.#options.lazy) return undefined;
+    return survivorSnapshot(this.#invoker, keys, { namespace: this.#namespace }, options);
+  }
+
   /**
    * Waits until a member is connected. If that member has no leader, it waits up to 1 s longer for one that has.
    *
@@ -357,6 +366,11 @@ export class Client
     this.#processRef?.cancel();
     this.#processRef = undefined;
     return this;
+  }
+
+  /** @internal Set while the connected member has no leader. */
+  get leaderProblem(): string | undefined {
+    return this.#pool.leaderProblem;
   }
 
   /** @internal Says for each endpoint why it is not connected. Unlike {@link inspect}, it visits no watch or lease. */

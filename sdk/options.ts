@@ -130,7 +130,10 @@ export interface ClientOptions {
    * `openSession`, override single fields.
    */
   readonly session?: SessionOptions | undefined;
-  /** With `true`, `connect()` returns without waiting for a connection. Default `false`. */
+  /**
+   * With `true`, `connect()` returns without waiting for a connection. While no endpoint has a leader, configurations,
+   * resolvers and catalogs then start with the data of a surviving member, which they report as stale. Default `false`.
+   */
   readonly lazy?: boolean | undefined;
   /**
    * Detection of half-open connections. If calls or streams are open and no data has arrived for `probeAfter` (default

@@ -42,7 +42,6 @@ import { prepareForTransfers } from "./lib/system/system-thread.ts";
 import { type MemberAudit, openAudit } from "./member/audit.ts";
 import { startAutoMaintenance } from "./member/auto-maintenance.ts";
 import { certificatesOf, openTls } from "./member/certificates.ts";
-import { describeOutdatedContexts } from "./member/outdated-contexts.ts";
 import { describeCertificatesInUse } from "./member/certificates-in-use.ts";
 import { createClientHttpHandler, guardMemberHttp } from "./member/client-http-handler.ts";
 import { type ConnectionLimits, connectionLimits } from "./member/connection-limits.ts";
@@ -58,6 +57,7 @@ import { MemberMemory, minSharedConnections } from "./member/memory.ts";
 import { describeDisks, describeMember, describeMemory, describeMoves } from "./member/metrics.ts";
 import { rejoinIfMoved } from "./member/new-address.ts";
 import { startWithRepairs } from "./member/restart.ts";
+import { describeOutdatedContexts } from "./member/outdated-contexts.ts";
 import { RevocationGuard } from "./member/revocation-guard.ts";
 import {
   adoptPeerUrls,

@@ -711,10 +711,7 @@ test("the SDK and the recipes recognize the objects of another copy of the packa
   const unbranded = [...new Set([...errors, ...tested])].filter((name) => !branded.has(name));
   assert.deepEqual(unbranded.sort(), classesPerCopy, "use brand of sdk/internal/copies.ts");
   // The private members of an object from another copy are not accessible. These objects come from the same copy.
-  const ownObjects = [
-    "sdk/client.ts clone",
-    "sdk/connection/connection.ts connection",
-  ];
+  const ownObjects = ["sdk/client.ts clone", "sdk/connection/connection.ts connection"];
   const others = new Set(clientMatches(/\b(?!this\b|[A-Z])(\w+)[!?]?\.#/g));
   assert.deepEqual([...others].sort(), ownObjects, "use an @internal member");
   assert.deepEqual(clientMatches(/(#\w+) in /g), [], "use brand of sdk/internal/copies.ts");

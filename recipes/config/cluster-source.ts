@@ -57,7 +57,16 @@ export function clusterSource(
     name: "key" in keys ? `cluster ${keys.key}` : `cluster ${keys.prefix}*`,
     clusterId: () => client.clusterId,
     lastError: () => connectionError(client),
+    isLeaderless: () => client.leaderProblem !== undefined,
     watch: (listener) => new ClusterFeed([location], listener),
+    async readSurvivor(signal) {
+      const batch = await client.survivorSnapshot(location.range, { codec: bytesCodec, signal });
+      if (batch === undefined) return undefined;
+      const values = new Map(
+        batch.events.flatMap((event) => (event.type === "put" ? [[event.key, event.kv.value] as const] : [])),
+      );
+      return stateOf({ ...location, lastKeyCount: 0 }, values, batch.revision);
+    },
     location,
     namespace: client.namespace,
   };
@@ -205,7 +214,11 @@ class ClusterFeed implements LiveFeed {
 }
 
 /** Deleting a single key under a prefix removes a setting, even the last one. Anything else deletes the configuration. */
-async function stateOf(watched: WatchedRange, values: Values, revision: bigint): Promise<ConfigSourceState> {
+async function stateOf(
+  watched: Omit<WatchedRange, "mirror">,
+  values: Values,
+  revision: bigint,
+): Promise<ConfigSourceState> {
   const { range, parse, lastKeyCount } = watched;
   if (values.size > 0) return { ...(await parse(values)), revision };
   const state = { tree: {}, problems: [], revision };

@@ -48,9 +48,11 @@ export class ConfigError extends QuorateError {
  * What a configuration has started with, because its sources failed with `error`.
  * - `earlierRelease`: the release `version` of `source`, because the stable release was rejected.
  * - `lastGood`: the `lastGood` file, because the cluster was unavailable or its values were invalid.
+ * - `survivor`: the values of a member without a leader, which may be stale. It requires a `lazy` client.
  * - `incomplete`: all sources except those in `missing`, which have not responded yet.
  */
 export type ConfigFallback =
   | { readonly kind: "earlierRelease"; readonly source: string; readonly version: number; readonly error: ConfigError }
   | { readonly kind: "lastGood"; readonly savedAt: Date; readonly error: ConfigError }
+  | { readonly kind: "survivor"; readonly error: ConfigError }
   | { readonly kind: "incomplete"; readonly missing: readonly string[]; readonly error: ConfigError };

@@ -87,6 +87,9 @@ export interface LiveConfigSource extends Omit<ConfigSource, "~brand"> {
   readonly lastError?: () => Error | undefined;
   /** Starts announcing updates. */
   readonly watch: (options: FollowOptions) => LiveFeed;
+  /** Returns the state that a member without a leader has, if there is one; see `Client.survivorSnapshot`. */
+  readonly readSurvivor?: (signal: AbortSignal) => Promise<ConfigSourceState | undefined>;
+  readonly isLeaderless?: () => boolean;
   /** The clock on which the wait for the first state is timed. */
   readonly timing?: Timing & WarningSource;
   /** Converts what was saved in the `lastGood` file back to a state. */

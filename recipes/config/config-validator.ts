@@ -38,6 +38,8 @@ export interface Slot {
   kept?: ConfigSourceState;
   /** The state in the `lastGood` file at startup. */
   saved?: ConfigSourceState | undefined;
+  /** The state of a member without a leader at startup. */
+  survivor?: ConfigSourceState | undefined;
 }
 
 const maxUnreadNames = 20;

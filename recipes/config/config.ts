@@ -191,7 +191,7 @@ export class Config<T>
   }
 
   get #isFromCluster(): boolean {
-    return this.#fallback?.kind !== "lastGood" && this.#fallback?.kind !== "incomplete";
+    return this.#fallback === undefined || this.#fallback.kind === "earlierRelease";
   }
 
   /** The latest update if it was rejected; `undefined` once it or a later update is applied. */
@@ -331,10 +331,16 @@ export class Config<T>
     await this.#sources.readLastGood();
     await this.#sources.readStatic();
     const arrivals = this.#sources.watch();
+    const starting = new AbortController();
+    using _stopReading = { [Symbol.dispose]: () => starting.abort() };
+    const usable = Promise.race([arrivals, this.#sources.readSurvivors(starting.signal)]);
     const timeout = options.timeout ?? waitDefault;
     const { signal } = options;
     // On timeout, continue with the sources that have responded.
-    await this.#waitFor(arrivals, { timeout, signal }).catch(ignoreTimeout);
+    await this.#waitFor(usable, { timeout, signal }).catch(ignoreTimeout);
+    // The search for a leader starts only with the connection, so it may end later.
+    if (options.timeout === undefined && this.#sources.expectsSurvivors)
+      await this.#waitFor(usable, { timeout, signal }).catch(ignoreTimeout);
     // The timeout limits only the wait for the cluster, because a fallback has to be applied after it.
     const begin = () =>
       raceAbort(
@@ -344,9 +350,10 @@ export class Config<T>
     let failure = await begin();
     // No valid configuration yet. Without an explicit timeout, keep waiting for the cluster unless it failed
     // permanently.
-    if (failure?.code === "CONFIG_UNAVAILABLE" && options.timeout === undefined && !this.#sources.isBlocked) {
-      this.#warn(`waiting for the cluster to load the configuration: ${failure.message}`);
-      await this.#waitFor(arrivals, { signal });
+    for (const awaited of [usable, arrivals]) {
+      if (failure?.code !== "CONFIG_UNAVAILABLE" || options.timeout !== undefined || this.#sources.isBlocked) break;
+      if (awaited === usable) this.#warn(`waiting for the cluster to load the configuration: ${failure.message}`);
+      await this.#waitFor(awaited, { signal });
       failure = await begin();
     }
     if (failure !== undefined) throw failure;

@@ -9,7 +9,8 @@ export function keepIfDeleted(slot: Slot, state: ConfigSourceState): ConfigSourc
   const { absence, revision, fallback } = state;
   const last = slot.inEffect ?? savedInSameCluster(slot);
   const hasValues = last !== undefined && Object.keys(last.tree).length > 0;
-  const isDeleted = absence === "deleted" && hasValues && !(last === slot.saved && isSingleKey(slot, last));
+  const predatesFeed = last === slot.saved || last === slot.survivor;
+  const isDeleted = absence === "deleted" && hasValues && !(predatesFeed && isSingleKey(slot, last));
   // Other values in the `lastGood` file may be those of a first release that has since been rolled back.
   const wasKeptBeforeRestart = slot.kept === undefined && last?.isKept === true;
   if (isDeleted || (state.wasDeleted && hasValues) || wasKeptBeforeRestart) {

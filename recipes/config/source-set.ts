@@ -62,6 +62,7 @@ export class SourceSet {
   /** Orders the reads of the static sources, so that a slow one cannot replace a later one. */
   #reading: Promise<unknown> = Promise.resolve();
   #savedAt = "";
+  #isReadingSurvivors = false;
 
   constructor(sources: readonly SourceImplementation[], lastGood: string | undefined, listener: Listener) {
     this.slots = sources.map((source) => ({ source }));
@@ -156,6 +157,32 @@ export class SourceSet {
     return Promise.all(arrivals);
   }
 
+  /** Resolves once a member without a leader has responded for each live source, which may be never. */
+  async readSurvivors(signal: AbortSignal): Promise<void> {
+    const live = this.slots.flatMap((slot) => (slot.source.kind === "live" ? [{ slot, source: slot.source }] : []));
+    const reads = live.map(async ({ slot, source }) => {
+      const state = await source.readSurvivor?.(signal);
+      if (state === undefined) return false;
+      // Behind a proxy, the sources of one client may reach different members, and so get parts of a transaction.
+      const siblings = live.filter((other) => other.source.timing === source.timing);
+      const isSplit = siblings.some(({ slot: { survivor = state } }) => survivor.revision !== state.revision);
+      // The copy keeps a deletion that is not confirmed from being remembered.
+      if (!isSplit && state.revision >= (slot.saved?.revision ?? 0n)) slot.survivor = keepIfDeleted({ ...slot }, state);
+      return true;
+    });
+    this.#isReadingSurvivors = true;
+    const haveResponded = (await Promise.all(reads)).every(Boolean);
+    this.#isReadingSurvivors = false;
+    if (!haveResponded) await new Promise(() => undefined);
+  }
+
+  /** Whether {@link readSurvivors} is about to resolve. */
+  get expectsSurvivors(): boolean {
+    return (
+      this.#isReadingSurvivors && this.slots.some(({ source }) => source.kind === "live" && source.isLeaderless?.())
+    );
+  }
+
   /** Makes the pending updates part of {@link newest}. Returns the source to attribute them to, if there were any. */
   async takeUpdates(): Promise<Slot | undefined> {
     const updates = [...this.#pending];
@@ -197,10 +224,13 @@ export class SourceSet {
     // The values in effect are better than any of the following.
     if (this.#hasStarted) return;
     if (error.code === "CONFIG_INVALID") yield* this.#startupCandidates(error, signal);
+    const hasSurvivors =
+      error.code === "CONFIG_UNAVAILABLE" && this.slots.every(({ state, survivor }) => state ?? survivor);
+    if (hasSurvivors) yield this.#withSurvivors(error);
     // A file that has none of the sources was written for another configuration, such as that of another namespace.
     if (this.slots.some(({ saved }) => saved !== undefined)) yield this.#withLastGood(error);
     // A source with invalid values is never skipped, because it may be meant to override the others.
-    else if (error.code === "CONFIG_UNAVAILABLE") yield this.#withoutSilent(error);
+    else if (error.code === "CONFIG_UNAVAILABLE" && !hasSurvivors) yield this.#withoutSilent(error);
   }
 
   async *#startupCandidates(error: ConfigError, signal: AbortSignal | undefined): AsyncIterable<Substitute> {
@@ -210,6 +240,18 @@ export class SourceSet {
         yield { states, slot, onApplied: (secrets) => candidate.onApplied(error, secrets, this.#listener.warn) };
       }
     }
+  }
+
+  #withSurvivors(error: ConfigError): Substitute {
+    const onApplied = (): ConfigFallback => {
+      this.#listener.warn(
+        `using the configuration of a member without a leader, which may be stale: ${error.message}`,
+        error,
+      );
+      configChannel.publish({ event: "survivor", revision: this.revision, paths: [] });
+      return { kind: "survivor", error };
+    };
+    return { states: this.slots.map(({ state, survivor }) => state ?? survivor), onApplied };
   }
 
   #withLastGood(error: ConfigError): Substitute {
@@ -309,7 +351,7 @@ export class SourceSet {
   }
 }
 
-const isFromSource = ({ inEffect, saved }: Slot): boolean => inEffect !== saved && inEffect !== silence;
+const isFromSource = ({ inEffect, saved, survivor }: Slot): boolean => ![saved, survivor, silence].includes(inEffect);
 
 async function read(source: StaticConfigSource): Promise<ConfigSourceState> {
   try {

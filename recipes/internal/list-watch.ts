@@ -23,6 +23,11 @@ export type ListWatchOptions<T> = FailureWarning & {
   readonly select?: ((value: Uint8Array) => boolean) | undefined;
   /** Called with the full state and then with each change. The next batch waits for a returned promise. */
   readonly onBatch: (batch: WatchBatch<T>) => unknown;
+  /**
+   * If set, a `lazy` client without a quorum starts with a survivor's state, provided that this function accepts its
+   * revision. It must not reject. See {@link ListWatch.isUnconfirmed}.
+   */
+  readonly acceptsSurvivor?: ((revision: bigint) => boolean | Promise<boolean>) | undefined;
   /** Called when the watch fails. It is then retried. */
   readonly onError?: (error: QuorateError) => void;
   /** Called when the client is closed. */
@@ -31,6 +36,8 @@ export type ListWatchOptions<T> = FailureWarning & {
 
 /** A new leader restarts all TTLs, so a lease that an outage cost expires up to one TTL later. Twice the default TTL. */
 const recoveryPeriodMs = 30_000;
+/** Shared, because creating an error is slow. */
+const notNeeded = new Error("the list of a survivor is no longer needed");
 
 export class ListWatch<T> {
   /** Resolves once the loop has stopped. */
@@ -45,6 +52,11 @@ export class ListWatch<T> {
   #watch: Watch<T> | undefined;
   /** When the state was last known to be current, from a failure of the watch until its successor has delivered. */
   #currentBeforeFailure: Instant | undefined;
+  /** Aborts when a survivor's state is no longer of use. */
+  readonly #starting = new AbortController();
+  /** The handling of a survivor's state, until the watch has delivered. */
+  #unconfirmed: Promise<unknown> | undefined;
+  #confirmedMs = Number.NEGATIVE_INFINITY;
 
   constructor(client: Client, options: ListWatchOptions<T>) {
     this.#client = client;
@@ -54,6 +66,12 @@ export class ListWatch<T> {
     // The backoff is short, because the state is stale until a retry succeeds.
     this.#task = new BackgroundTask(client, { ...warning, maxBackoffMs: 1000 });
     this.done = this.#task.run(() => this.#follow());
+    this.#startFromSurvivor().catch((error: unknown) => this.#first.reject(error));
+  }
+
+  /** Whether the state is from a member without a leader. It may be much older than {@link staleForMs}. */
+  get isUnconfirmed(): boolean {
+    return this.#unconfirmed !== undefined;
   }
 
   /** The revision up to which all changes were handled by `onBatch`; `0n` while it is running. */
@@ -80,6 +98,7 @@ export class ListWatch<T> {
 
   /** Whether this client saw an outage of the cluster so recently that it can explain an expired lease. */
   get isAfterOutage(): boolean {
+    if (this.isUnconfirmed || this.#client.clock.nowMs() - this.#confirmedMs < recoveryPeriodMs) return true;
     return this.#watch !== undefined && this.#watch.sinceOutageMs() < recoveryPeriodMs;
   }
 
@@ -95,8 +114,23 @@ export class ListWatch<T> {
 
   async close(): Promise<void> {
     this.#task.close();
+    this.#starting.abort(notNeeded);
     this.#first.reject(new ClosedError("closed before the initial list was loaded"));
     await this.#watch?.close();
+  }
+
+  async #startFromSurvivor(): Promise<void> {
+    const { range, codec, select, acceptsSurvivor, onBatch, action, warn } = this.#options;
+    if (acceptsSurvivor === undefined) return;
+    const { signal } = this.#starting;
+    const batch = await this.#client.survivorSnapshot(range, { codec, select, signal });
+    if (batch === undefined || !(await acceptsSurvivor(batch.revision)) || signal.aborted) return;
+    // Deferred, so that `onBatch` finds `isUnconfirmed` set.
+    this.#unconfirmed = Promise.resolve(batch).then(onBatch);
+    const text = `${action}: ${this.#client.leaderProblem}; using its data of revision ${batch.revision}, which may be stale`;
+    warn?.(`failed to ${text}`);
+    await this.#unconfirmed;
+    this.#first.resolve();
   }
 
   async #follow(): Promise<void> {
@@ -107,6 +141,12 @@ export class ListWatch<T> {
     try {
       for await (const batch of watch) {
         this.#isHandling = true;
+        this.#starting.abort(notNeeded);
+        if (this.#unconfirmed !== undefined) {
+          await Promise.allSettled([this.#unconfirmed]);
+          this.#unconfirmed = undefined;
+          this.#confirmedMs = this.#client.clock.nowMs();
+        }
         const handling = onBatch(batch);
         if (handling instanceof Promise) await handling;
         this.#isHandling = false;

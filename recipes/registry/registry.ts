@@ -239,7 +239,7 @@ export class Registry {
    */
   async openCatalog(options: CatalogOptions = {}): Promise<Catalog> {
     checkOptions(options, ["startsWith", "includeParent", "signal", "timeout"], "openCatalog");
-    return started(new Catalog(this.client, options), options);
+    return started(new Catalog(this.client, options, { acceptsSurvivor: () => true }), options);
   }
 }
 

@@ -73,7 +73,9 @@ export function createTokenSource(
       const result = await waitAtMost(clock, login(), timeoutMsOf(timeout, Number.POSITIVE_INFINITY), signal);
       if (result !== undefined) return result.value;
       if (signal?.aborted) throw abortError(signal, "notApplied");
-      throw new TimeoutError("timed out waiting for authentication; check that the cluster has a leader");
+      throw new TimeoutError(
+        `timed out waiting for authentication; ${invoker.pool.leaderProblem ?? "check that the cluster has a leader"}`,
+      );
     },
     renew,
     reportTimeout(used: string): void {

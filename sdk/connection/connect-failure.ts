@@ -21,6 +21,7 @@ const clientCertificateRejected =
   /ALERT_(CERTIFICATE_REQUIRED|BAD_CERTIFICATE|UNKNOWN_CA|HANDSHAKE_FAILURE|ACCESS_DENIED|CERTIFICATE_\w+)/;
 const notTls = /WRONG_VERSION_NUMBER|PACKET_LENGTH_TOO_LONG|ECONNRESET|UNEXPECTED_MESSAGE|UNKNOWN_PROTOCOL/;
 const closedEarly = "CLOSED_EARLY";
+const notServing = "the member may be down, or starting and waiting for a quorum or for the end of a restore";
 /** The HTTP/2 error code INADEQUATE_SECURITY (RFC 9113, section 7). */
 const inadequateSecurity = 0xc;
 
@@ -67,6 +68,7 @@ function explainTls(error: Error, code: string, tls: TlsOptions | undefined, wal
       ? `server requires a client certificate (${code}); set tls.cert and tls.key`
       : `server rejected the client certificate in tls.cert (${code})${explainValidity(code, tls, wallMs) ?? ""}`;
   }
+  if (code === closedEarly) return `${error.message}; ${notServing}`;
   // A member that is starting, and a proxy without a backend, also reset connections.
   const other = code === "ECONNRESET" ? "the server may not be ready; " : "";
   if (notTls.test(code)) return `TLS handshake failed (${code}); ${other}if the server does not use TLS, use http://`;
@@ -89,9 +91,7 @@ function explainPlain(code: string): string | undefined {
   if (code.startsWith("ERR_HTTP2")) return `server did not respond with HTTP/2; ${advice}`;
   // Typical of a member that is shutting down, or of a load balancer whose backend is down.
   const isClosed = code === closedEarly || code === "ECONNRESET" || code === "EPIPE";
-  return isClosed
-    ? `connection closed without a response; the member may be down, or starting and waiting for a quorum or for the end of a restore; ${advice}`
-    : undefined;
+  return isClosed ? `connection closed without a response; ${notServing}; ${advice}` : undefined;
 }
 
 /** Explains a GOAWAY frame. Quorate completes the TLS handshake and uses GOAWAY to say why it rejects a certificate. */

@@ -112,6 +112,18 @@ export class EndpointPool {
     return this.#current;
   }
 
+  /** For an error message, if the connected member has no leader. */
+  get leaderProblem(): string | undefined {
+    const { address, connection } = this.connected ?? {};
+    if (connection?.isLeaderless !== true) return undefined;
+    return `the member at ${address!.url} has no leader, so the cluster may have lost its quorum; run quorate doctor`;
+  }
+
+  /** Whether a member is connected, but no endpoint has a leader. */
+  get hasLostQuorum(): boolean {
+    return this.#leaderSearch.hasFailed && this.leaderProblem !== undefined;
+  }
+
   get isClosed(): boolean {
     return this.#closing.signal.aborted;
   }
@@ -252,7 +264,7 @@ export class EndpointPool {
     if (this.#closing.signal.aborted || this.ready !== undefined) return;
     // Without an alternative, keep using a connected member that is temporarily unavailable. Callers back off
     // themselves.
-    if (this.#due().length === 0) this.#current = this.#bestConnected();
+    if (this.#due().length === 0 || this.hasLostQuorum) this.#current = this.#bestConnected();
     if (this.#current !== undefined) return void this.#returnFromFallback();
     this.#setState("searching");
     this.#startSearch();
@@ -302,7 +314,8 @@ export class EndpointPool {
     );
     const others = this.#fallbacks.flatMap(({ lastFailure }) => (lastFailure ? `fallback ${lastFailure.message}` : []));
     const reasons = [...causes.map(({ message }) => message), ...others].join("; ");
-    const text = `no member could be reached within ${Math.round(timeoutMs)} ms: ${reasons}`;
+    const summary = this.leaderProblem ?? `no member could be reached within ${Math.round(timeoutMs)} ms`;
+    const text = `${summary}: ${reasons}`;
     const cause = causes.length === 1 ? causes[0] : new AggregateError(causes, text);
     return new CallFailure(grpcStatus.unavailable, text, "unsent", cause);
   }
@@ -325,9 +338,12 @@ export class EndpointPool {
   async #searchUntilFound(): Promise<void> {
     const fallBackAtMs = this.#clock.nowMs() + fallbackDelayMs;
     const fallBack = (): void => {
-      if (this.#clock.nowMs() >= fallBackAtMs || this.#endpoints.every(({ isDown }) => isDown)) this.#tryFallback();
+      // The attempts on dead hosts would keep the calls from a survivor until they time out.
+      if (this.hasLostQuorum) this.#useAtOnce(this.connected!);
+      else if (this.#clock.nowMs() >= fallBackAtMs || this.#endpoints.every(({ isDown }) => isDown))
+        this.#tryFallback();
     };
-    const timer = this.#fallbacks.length === 0 ? undefined : repeat(this.#clock, staggerMs, fallBack);
+    const timer = repeat(this.#clock, staggerMs, fallBack);
     try {
       while (!this.#closing.signal.aborted) {
         if (this.#current?.connection !== undefined) return this.#use(this.#current);
@@ -348,7 +364,7 @@ export class EndpointPool {
         await sleep(this.#clock, Math.max(10, nextMs - this.#clock.nowMs()), this.#pause.signal, { ref: false });
       }
     } finally {
-      timer?.cancel();
+      timer.cancel();
     }
   }
 

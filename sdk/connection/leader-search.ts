@@ -30,6 +30,8 @@ const backoff = { initialMs: 100, maxMs: 3000 };
 const maxWaitMs = 1000;
 /** The time limit of each request that compares two members. */
 const comparisonTimeoutMs = 1000;
+/** A search that finds no leader for this long has outlasted an election, and has tried every endpoint several times. */
+const minFailedSearchMs = 2500;
 
 export class LeaderSearch {
   readonly #options: LeaderSearchOptions;
@@ -38,6 +40,7 @@ export class LeaderSearch {
   /** Aborts when the current search ends. */
   #running: AbortController | undefined;
   #ended = createDeferred<void>();
+  #failsAtMs = 0;
 
   constructor(options: LeaderSearchOptions) {
     this.#options = options;
@@ -48,6 +51,11 @@ export class LeaderSearch {
     this.#leaderless.set(connection, endpoint);
     this.#prune();
     if (this.#leaderless.size > 0 && this.#running === undefined) void runDetached(() => this.#run());
+  }
+
+  /** Whether no endpoint has shown a leader for a while. The search continues nevertheless. */
+  get hasFailed(): boolean {
+    return this.#running !== undefined && this.#options.clock.nowMs() >= this.#failsAtMs;
   }
 
   /** Waits until `connection` has a leader or has been replaced, but for at most half of `timeoutMs`. Never rejects. */
@@ -71,6 +79,7 @@ export class LeaderSearch {
     const { clock, random, closing } = this.#options;
     this.#running = new AbortController();
     this.#ended = createDeferred();
+    this.#failsAtMs = clock.nowMs() + minFailedSearchMs;
     const { signal } = this.#running;
     for (let round = 1; !signal.aborted && !closing.aborted; round++) {
       this.#startRound(round);
@@ -112,6 +121,8 @@ export class LeaderSearch {
   async #isBetter(candidate: Connection): Promise<boolean> {
     const { clock, closing, hasQuorum } = this.#options;
     if (this.#leaderless.size === 0) return false;
+    // The candidate may be too slow for the comparison. A later round finds it again.
+    this.#failsAtMs = clock.nowMs() + backoff.maxMs + minFailedSearchMs;
     // Only the wait matters, because the read also fails for a client that is not authenticated.
     const read = await waitAtMost(clock, hasQuorum(candidate), comparisonTimeoutMs, closing);
     if (read === undefined) return false;

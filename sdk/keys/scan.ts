@@ -11,6 +11,7 @@ export interface PageOptions extends CallOptions {
   /** The revision to read at. Default: the revision of the first page. */
   readonly revision?: bigint | undefined;
   readonly keysOnly?: boolean;
+  readonly serializable?: boolean;
 }
 
 export interface Page {
@@ -42,9 +43,12 @@ export async function* pagesOf(
   let revision = options.revision ?? 0n;
   const { generation } = invoker.guard;
   for (;;) {
-    const flags = { keysOnly: options.keysOnly ?? false };
+    const { keysOnly = false, serializable = false } = options;
+    const flags = { keysOnly, serializable };
     const request = { ...rangeRequest(keys, { limit }, flags, context), ...rest, revision };
-    const response: RangeResponse = await invoker.unary(kvMethods.range, request, call, { isLinearizable: true });
+    const response: RangeResponse = await invoker.unary(kvMethods.range, request, call, {
+      isLinearizable: !serializable,
+    });
     // All pages must come from the same store.
     invoker.guard.checkGeneration(generation, "notApplied");
     if (revision === 0n) revision = response.header?.revision ?? 0n;

@@ -1,7 +1,7 @@
 // The settings that the parts of a queue share.
 import type { Client } from "../../../sdk/index.ts";
 import type { Warn } from "../../../sdk/internal/warn.ts";
-import { connectionError, retryRead, type WaitDeadline } from "../../internal/waiting.ts";
+import { retryRead, type WaitDeadline } from "../../internal/waiting.ts";
 import type { Sessions } from "../../session/session-source.ts";
 import type { RetentionLeases } from "../topic/retention-leases.ts";
 import { IdempotentWriter } from "../values/idempotent-writer.ts";
@@ -32,7 +32,7 @@ export async function connectedWriter(
   layout: QueueLayout,
   deadline: WaitDeadline,
 ): Promise<IdempotentWriter> {
-  if (connectionError(client) !== undefined) await retryRead(deadline, (signal) => client.waitForReady({ signal }));
+  if (client.state !== "connected") await retryRead(deadline, (signal) => client.waitForReady({ signal }));
   await sessions.get(deadline.signal, deadline.onError);
   return new IdempotentWriter(client, sessions, name, layout.writers);
 }

@@ -7,14 +7,7 @@ import { runDetached } from "../../../sdk/internal/async-context.ts";
 import type { Timer } from "../../../sdk/internal/clock.ts";
 import { BackgroundTask } from "../../internal/background.ts";
 import { RunMonitor } from "../../internal/run-monitor.ts";
-import {
-  connectionError,
-  isFull,
-  isRetryable,
-  pendingWriteError,
-  retry,
-  WaitDeadline,
-} from "../../internal/waiting.ts";
+import { isFull, isRetryable, pendingWriteError, retry, WaitDeadline } from "../../internal/waiting.ts";
 import { type ChangedKey, follow } from "../../internal/watch-changes.ts";
 import { describeHolder, uniquePart } from "../../ownership/contenders.ts";
 import { retryInSession } from "../../ownership/session-retry.ts";
@@ -92,7 +85,7 @@ export class Fetcher {
     const leave = (): void =>
       this.#reject(taker, this.#claiming.size > 0 ? pendingWriteError(deadline.error) : deadline.error);
     const onExpiry = (): void => {
-      if (taker.hasSeenAll || deadline.isCanceled || connectionError(this.#client) !== undefined) leave();
+      if (taker.hasSeenAll || deadline.isCanceled || this.#client.state !== "connected") leave();
       // Otherwise wait for the result of the first read.
     };
     this.#takers.add(taker);

@@ -2,7 +2,7 @@
 
 import { hostname } from "node:os";
 import { isDeepStrictEqual } from "node:util";
-import { type Client, InvalidArgumentError, QuorateError } from "../../../sdk/index.ts";
+import { bytesCodec, type Client, InvalidArgumentError, QuorateError } from "../../../sdk/index.ts";
 import { checkOptions } from "../../../sdk/internal/options.ts";
 import type { Config } from "../../config/config.ts";
 import {
@@ -29,7 +29,9 @@ import {
   isUnreleased,
   ReleaseKeys,
   releaseFor,
+  revocableVersion,
   versionKey,
+  withoutFailed,
 } from "./release-layout.ts";
 import { Reporter } from "./release-reporter.ts";
 import { encryptedPaths, isEncrypted, Keyring } from "./release-secrets.ts";
@@ -134,6 +136,22 @@ export function releaseSource(client: Client, name: string, options: ReleaseSour
     return canary === undefined ? { ...stable, startupCandidates } : { ...canary, fallback: stable, startupCandidates };
   };
 
+  /** Ignores a canary, because this instance could neither join it nor learn that it has failed. */
+  const readSurvivor = async (signal: AbortSignal): Promise<ConfigSourceState | undefined> => {
+    const batch = await client.survivorSnapshot(keys.current, { codec: codecs.current, signal });
+    const [event] = batch?.events ?? [];
+    let current = event?.type === "put" ? event.kv.value : undefined;
+    if (batch === undefined || current === undefined) return undefined;
+    if (current.canary !== undefined) current = withoutFailed(current);
+    for (let version = revocableVersion(current); version !== undefined; version = revocableVersion(current)) {
+      const failure = await client.survivorSnapshot(keys.failure(version), { codec: bytesCodec, signal });
+      if (failure === undefined) return undefined;
+      if (failure.events.length === 0) break;
+      current = withoutFailed(current);
+    }
+    return stateOf(current, batch.revision);
+  };
+
   const identity = report ? { id, labels, keyIds: keyring.ids, check, jsonSchema } : undefined;
   const watch = (listener: FollowOptions): LiveFeed => {
     const reporter = identity && new Reporter(client, keys, sessions, identity);
@@ -146,6 +164,8 @@ export function releaseSource(client: Client, name: string, options: ReleaseSour
     name: `releases ${name}`,
     clusterId: () => client.clusterId,
     lastError: () => connectionError(client),
+    isLeaderless: () => client.leaderProblem !== undefined,
+    readSurvivor,
     watch,
     restore: ({ version, values }, revision) => decode(Number(version), isTree(values) ? values : {}, revision),
     reserved: { client, prefix: keys.prefix },

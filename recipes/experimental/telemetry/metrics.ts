@@ -254,7 +254,7 @@ function recipeListeners({ counter, histogram, level, grouped, groupLabel }: Ins
     "event",
   );
 
-  for (const event of ["applied", "rejected", "last-good", "incomplete"]) onConfig({ event }, 0);
+  for (const event of ["applied", "rejected", "last-good", "survivor", "incomplete"]) onConfig({ event }, 0);
 
   const states = new Map<string, Labels>();
   return {

@@ -66,13 +66,18 @@ export class Catalog
   readonly #endpoints = new Map<string, readonly ServiceEndpoint[]>();
   readonly #merged = new Map<string, readonly MergedInstance[]>();
   #revision = 0n;
+  #isUnconfirmed = false;
   #isClosed = false;
 
   /** @internal Use {@link Registry.openCatalog}. `onRead` receives the size of each value, relevant or not. */
   constructor(
     client: Client,
     { startsWith: namePrefix = "", includeParent = false }: CatalogOptions = {},
-    owner: { readonly onRead?: (bytes: number) => void; readonly warn?: Warn } = {},
+    owner: {
+      readonly onRead?: (bytes: number) => void;
+      readonly warn?: Warn;
+      readonly acceptsSurvivor?: () => boolean;
+    } = {},
   ) {
     super();
     this.#namePrefix = namePrefix;
@@ -88,6 +93,7 @@ export class Catalog
         owner.onRead?.(value.length);
         return mayBeEntry(value);
       },
+      acceptsSurvivor: owner.acceptsSurvivor,
       onBatch: (batch) => this.#apply(batch),
       action: "update the catalog",
       effect: "the last list stays in use",
@@ -149,6 +155,11 @@ export class Catalog
     return this.#range.staleForMs();
   }
 
+  /** @internal See {@link ListWatch.isUnconfirmed}. */
+  get isUnconfirmed(): boolean {
+    return this.#isUnconfirmed;
+  }
+
   /** @internal Advances `revision` to that of the store soon, even if no service has changed. */
   requestProgress(): void {
     this.#range.requestProgress();
@@ -195,6 +206,7 @@ export class Catalog
     const batch = await this.#instances.decode(stored);
     if (this.#isClosed) return;
     const deltas = this.#instances.apply(batch);
+    this.#isUnconfirmed = this.#range.isUnconfirmed;
     const services = [...deltas.keys()];
     for (const service of services) {
       this.#endpoints.delete(service);

@@ -4,7 +4,7 @@
 import type { Client, Codec, KeyValue, QuorateError, WatchBatch, WatchEvent } from "../../../sdk/index.ts";
 import type { Warn } from "../../../sdk/internal/warn.ts";
 import { type InvalidEvent, RangeMirror } from "../../../sdk/internal.ts";
-import { ListWatch } from "../../internal/list-watch.ts";
+import { ListWatch, type ListWatchOptions } from "../../internal/list-watch.ts";
 import {
   type EndpointRecord,
   instancePrefix,
@@ -43,7 +43,7 @@ export interface InstanceState<M> {
   readonly savedAt: Date | undefined;
 }
 
-export interface InstanceListOptions<M> {
+export interface InstanceListOptions<M> extends Pick<ListWatchOptions<M>, "acceptsSurvivor"> {
   readonly service: string;
   readonly codec: Codec<EndpointRecord<M>, never>;
   /** Whether keys nested deeper under the prefix also belong to the service. */
@@ -70,12 +70,13 @@ export class InstanceList<M> {
   readonly range: ListWatch<EndpointRecord<M>>;
 
   constructor(client: Client, options: InstanceListOptions<M>) {
-    const { codec, warn, onEnd } = options;
+    const { codec, acceptsSurvivor, warn, onEnd } = options;
     this.#options = options;
     this.#scope = client;
     this.range = new ListWatch(client, {
       range: { prefix: instancePrefix(client, options.service) },
       codec,
+      acceptsSurvivor,
       onBatch: (batch) =>
         batch.events.some(({ type }) => type === "invalid") ? this.#applyMixed(batch) : this.#apply(batch),
       action: `update the instances of ${options.service}`,

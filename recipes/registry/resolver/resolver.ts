@@ -140,6 +140,7 @@ export class Resolver<M = unknown>
       service,
       codec,
       nested,
+      acceptsSurvivor: (revision) => this.#acceptsSurvivor(revision),
       onChange: (state) => this.#onList(state),
       onInvalid: (key, error) => emitInvalid(this, warnOfInvalid, key, error),
       warn,
@@ -351,11 +352,19 @@ export class Resolver<M = unknown>
 
   // --- list updates ---
 
+  /** A list of unknown age cannot satisfy `maxStale`. */
+  async #acceptsSurvivor(revision: bigint): Promise<boolean> {
+    if (Number.isFinite(this.#maxStaleMs)) return false;
+    // `useSaved` reports a malformed file.
+    const saved = await this.#file?.load().catch(() => undefined);
+    return revision >= (saved?.revision ?? 0n);
+  }
+
   #onList(state: InstanceState<M>): void {
     const { instances, revision, vanished, savedAt } = state;
     const keepMs = this.#keepMs();
     if (savedAt === undefined) {
-      this.#file?.save(instances, revision);
+      if (!this.#instances.range.isUnconfirmed) this.#file?.save(instances, revision);
       this.#saved = undefined;
     } else
       this.#saved = {

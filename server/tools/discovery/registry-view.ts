@@ -89,12 +89,12 @@ export class RegistryView {
   readonly ready: Promise<void>;
   /** Only services with this name prefix are included. */
   readonly prefix: string;
-  readonly #servicePrefix: string;
+  readonly #client: Client;
 
   constructor(client: Client, { prefix, losses, staleAfterMs = 5000, clock, logger }: RegistryViewOptions) {
     this.#staleAfterMs = staleAfterMs;
     this.prefix = prefix;
-    this.#servicePrefix = client.servicePrefix;
+    this.#client = client;
     this.#clock = clock;
     this.#missingSinceMs = clock.nowMs();
     this.#logger = logger.child("discovery/registry-view");
@@ -109,6 +109,11 @@ export class RegistryView {
    * frozen list.
    */
   get isReady(): boolean {
+    return this.#catalog?.isUnconfirmed === false;
+  }
+
+  /** Like {@link isReady}, but also true for the list of a member without a leader, whose age is unknown. */
+  get hasList(): boolean {
     return this.#catalog !== undefined;
   }
 
@@ -117,12 +122,21 @@ export class RegistryView {
    * another server. They must still be able to get this list, because all servers are stale while the cluster is down.
    */
   get isStale(): boolean {
-    return this.#isStale;
+    return this.#isStale || this.#catalog?.isUnconfirmed === true;
   }
 
   /** The permanent error that prevents loading the list, if any. */
   get rejection(): Error | undefined {
     return this.#rejection;
+  }
+
+  /** Why the view is not ready. */
+  get problem(): string {
+    if (this.#rejection !== undefined) return `failed to read the registry: ${this.#rejection.message}`;
+    // The member's address is not for anonymous callers.
+    const cause =
+      this.#client.leaderProblem === undefined ? "" : ": the cluster has no leader, and may have lost its quorum";
+    return `the registry has not been loaded yet${cause}`;
   }
 
   /** Names of all services that have healthy instances, sorted. */
@@ -244,7 +258,7 @@ export class RegistryView {
   #pollStaleness(client: Client): void {
     this.#stalenessTimer = client.clock.setTimer(stalenessIntervalMs, () => this.#pollStaleness(client));
     const ageMs = Math.round(this.staleForMs());
-    const isStale = this.isReady && ageMs >= this.#staleAfterMs;
+    const isStale = this.hasList && (!this.isReady || ageMs >= this.#staleAfterMs);
     if (isStale === this.#isStale) return;
     this.#isStale = isStale;
     if (isStale) {
@@ -311,7 +325,7 @@ export class RegistryView {
         this.#preservation.onListed(name, this.allInstances(name), instancesOf(catalog, name).filter(isListed), nowMs);
       if (!isAfterOutage || vanished.size === 0) continue;
       const isLost = (key: string): boolean => vanished.has(key) && !removed.has(key);
-      const gone = this.instances(name).filter(({ id }) => isLost(`${this.#servicePrefix}${name}/${id}`));
+      const gone = this.instances(name).filter(({ id }) => isLost(`${this.#client.servicePrefix}${name}/${id}`));
       this.#preservation.onVanished(name, gone, nowMs);
       for (const instance of gone) expired.add(instance);
     }

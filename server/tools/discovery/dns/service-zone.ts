@@ -86,7 +86,7 @@ export class ServiceZone implements Zone {
       return this.#answer(address === undefined ? undefined : this.#addressRecords([address], question.type));
     }
     if (inner.at(-1) !== "service") return this.#answer(undefined);
-    if (!this.#view.isReady) return { kind: "failed", records: [], zone: undefined, version: () => 0 };
+    if (!this.#view.hasList) return { kind: "failed", records: [], zone: undefined, version: () => 0 };
     const name = inner.slice(0, -1);
     if (name.length === 0) return this.#registryWideResult(question.type === "PTR" ? this.#nameRecords() : []);
     const selection = this.#select(name);

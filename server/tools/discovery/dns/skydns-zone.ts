@@ -60,6 +60,8 @@ export class SkyDnsZone implements Zone {
   /** The keys at and under each name. */
   readonly #names = new Map<string, Set<string>>();
   #collection: Collection<Uint8Array> | undefined;
+  /** Aborts when the records of a member without a leader are no longer of use. */
+  readonly #starting = new AbortController();
   #changes = 0;
   #isReady = false;
   #isDenied = false;
@@ -71,6 +73,7 @@ export class SkyDnsZone implements Zone {
     this.#options = { ...options, logger: options.logger.child("discovery/skydns-zone") };
     this.#authorities = options.domains.map((domain) => authorityOf(labelsOf(domain), options.ttlSeconds));
     this.#watch();
+    void this.#startFromSurvivor();
   }
 
   find({ labels, type }: Question): ZoneResult | undefined {
@@ -94,6 +97,7 @@ export class SkyDnsZone implements Zone {
 
   async close(): Promise<void> {
     this.#isClosed = true;
+    this.#starting.abort();
     this.#timer?.cancel();
     await this.#collection?.close();
   }
@@ -104,11 +108,24 @@ export class SkyDnsZone implements Zone {
     return !this.#options.hasUpstream || [...keys].some((key) => this.#entries.get(key)!.name === name);
   }
 
+  async #startFromSurvivor(): Promise<void> {
+    const { signal } = this.#starting;
+    const batch = await this.#client.survivorSnapshot(
+      { prefix: `${this.#options.prefix}/` },
+      { codec: bytesCodec, signal },
+    );
+    if (batch === undefined || signal.aborted) return;
+    for (const event of batch.events) if (event.type === "put") this.#learn(event.key, event.kv);
+    this.#isReady = true;
+    this.#changes += 1;
+  }
+
   #watch(): void {
     const { prefix, clock, logger } = this.#options;
     const collection = this.#client.watchCollection({ prefix: `${prefix}/` }, { codec: bytesCodec });
     this.#collection = collection;
     collection.on("change", ({ kind, differences }) => {
+      this.#starting.abort();
       this.#isReady = true;
       this.#isDenied = false;
       if (kind === "snapshot") this.#forgetAll();
@@ -118,6 +135,7 @@ export class SkyDnsZone implements Zone {
     collection.on("close", (error) => {
       if (this.#isClosed || error === undefined) return;
       if (error instanceof AuthError) {
+        this.#starting.abort();
         this.#isReady = false;
         this.#changes += 1;
         if (!this.#isDenied) this.#logDenial(error);

@@ -30,6 +30,7 @@ export function prometheusRoutes(view: RegistryView, recent: ResponseCache): rea
       const groups = instances.filter((one) => hasTags(one, query)).map(textOf);
       return `[${groups.filter((text) => text !== "").join(",")}]\n`;
     };
+    recent.assertReady();
     const body = recent.find(`${path} ${name} ${query}`, list);
     return { status: 200, type: "application/json; charset=utf-8", body };
   };

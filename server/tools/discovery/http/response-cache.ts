@@ -25,7 +25,7 @@ export class ResponseCache {
    *   instances.
    */
   find(request: string, make: () => string): Buffer {
-    this.assertReady();
+    this.assertReady({ allowsSurvivor: true });
     if (this.#index !== this.#view.index) this.#forget();
     const known = this.#bodies.get(request);
     if (known !== undefined) return known;
@@ -37,14 +37,8 @@ export class ResponseCache {
   }
 
   /** @throws {HttpError} 503 until the registry is loaded. */
-  assertReady(): void {
-    if (this.#view.isReady) return;
-    const { rejection } = this.#view;
-    throw unavailable(
-      rejection === undefined
-        ? "the registry has not been loaded yet"
-        : `failed to read the registry: ${rejection.message}`,
-    );
+  assertReady({ allowsSurvivor = false } = {}): void {
+    if (!(allowsSurvivor ? this.#view.hasList : this.#view.isReady)) throw unavailable(this.#view.problem);
   }
 
   #forget(): void {

@@ -41,7 +41,7 @@ export function pageRoutes({ view, isSuperseded, recent, metrics, url }: PagesOp
       // Unlike /ready, this passes while all servers are stale, so a load balancer needs no fallback.
       path: "/routable",
       handle: () => {
-        recent.assertReady();
+        recent.assertReady({ allowsSurvivor: true });
         return isSuperseded() ? text("stale: another registry server is current\n", 503) : text("routable\n");
       },
     },

@@ -130,9 +130,9 @@ export class ConsulApi {
     const handle = async (request: HttpRequest, name: string): Promise<HttpResponse> => {
       const { query } = request;
       if (path.endsWith("/") && name === "") throw new HttpError(400, `Missing name: expected ${path}NAME`);
-      recent.assertReady();
-      checkReadParameters(request, datacenter);
       const maxStaleMs = parseMaxStaleMs(query);
+      recent.assertReady({ allowsSurvivor: query.has("stale") && !Number.isFinite(maxStaleMs) });
+      checkReadParameters(request, datacenter);
       const checkedStaleForMs = (): number => {
         if (view.staleForMs() <= maxStaleMs) return view.staleForMs();
         throw new HttpError(500, "No cluster leader: use ?stale to read the last known state");
