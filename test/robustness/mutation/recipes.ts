@@ -196,6 +196,23 @@ export const recipeMutants: readonly RecipeMutant[] = [
     killedBy: ["../sdk/membership", "a fallback gets no token and is not followed if it is a server that names no"],
   },
   {
+    name: "recipes/survivor-despite-leader",
+    description: "A client starts with the data of a partitioned member, although another endpoint has a leader.",
+    file: "sdk/connection/endpoint-pool.ts",
+    line: "this.#leaderSearch.hasFailed && ",
+    broken: "",
+    killedBy: ["../recipes/no-quorum", "a partitioned member is not used"],
+  },
+  {
+    name: "recipes/saved-fallback-of-stranger",
+    description: "A client starts on a saved fallback that belongs to another cluster.",
+    file: "sdk/call/handshake.ts",
+    line: "if (isFallback && guard.clusterId === undefined) {",
+    broken:
+      "if (isFallback && guard.clusterId === undefined) guard.inherit({ ...found!, ...found!.header! }); if (false) {",
+    killedBy: ["../sdk/restart", "saved fallbacks are used only"],
+  },
+  {
     name: "recipes/return-goes-unnoticed",
     description: "A member revokes a lease although its client has bound it through another member.",
     file: "server/core/replica/lease-bindings.ts",

@@ -30,6 +30,7 @@ const testedElsewhere: { readonly [metric: string]: string } = {
   quorate_certificate_expiry_timestamp_seconds: "server/pki/renewal.test.ts",
   quorate_client_certificate_expiry_timestamp_seconds: "server/pki/applications.test.ts",
   quorate_client_original_certificate_expiry_timestamp_seconds: "server/pki/applications.test.ts",
+  quorate_client_context_outdated: "sdk/restart.test.ts",
   quorate_ca_rotation_step: "server/pki/applications.test.ts",
   quorate_client_on_old_ca: "server/pki/applications.test.ts",
   quorate_snapshot_has_cas: "server/pki/recovery.test.ts",
