@@ -12,7 +12,7 @@ import { signLeaf } from "../../server/pki/x509.ts";
 import type { Finding } from "../../server/tools/diagnostics/finding.ts";
 import { dayMs } from "../../server/transport/tls/x509-library.ts";
 import { runInProcess } from "../e2e/cli/run-program.ts";
-import { asRoot, ManagedCluster, mustRunCli, type Node } from "../server/pki/managed-cluster.ts";
+import { asRoot, ManagedCluster, metricOf, mustRunCli, type Node } from "../server/pki/managed-cluster.ts";
 import { ask, startDns } from "../server/tools/discovery/dns-support.ts";
 import { TestPki } from "../server/transport/support/certificates.ts";
 import { startLocalMember } from "../support/local-member.ts";
@@ -68,6 +68,8 @@ test("an application restarts after its members were replaced, or doctor names i
   assert.equal(await mustRunCli(`--context=${path}`, "put", "services/shop/a", "2"), "OK\n");
   const isNamed = async () => (await namedByDoctor(next[0], "context.outdated")).join() === "image,secret";
   await waitFor("doctor names the files that keep no members", isNamed, 60_000, 1000);
+  const series = `quorate_client_context_outdated{user="secret",address="127.0.0.1",path="${cluster.dir}/secret.json"}`;
+  assert((await Promise.all(next.map(({ metricsUrl }) => metricOf(metricsUrl, series)))).includes(1));
   assert.equal(warnings.filter((text) => text.startsWith("failed to store the current members")).length, 2);
 });
 
