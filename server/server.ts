@@ -222,7 +222,11 @@ export async function startMemberOn(env: Env, config: MemberConfig, options: Sta
     return member;
   });
   try {
-    return await Promise.race([building, failed.promise]);
+    // A replica that has failed rejects requests at once, but reports the cause only when it has recorded it.
+    const explained = building.catch((error: unknown) =>
+      error instanceof ReplicaError && error.code.startsWith("stopped") ? failed.promise : Promise.reject(error),
+    );
+    return await Promise.race([explained, failed.promise]);
   } catch (error) {
     const late = systemClock.setTimer(maxUndoMs, () => options.onFailed(error));
     // Report the startup error, not a cleanup error.

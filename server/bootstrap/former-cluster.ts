@@ -16,7 +16,7 @@ import type { RejoinRecord } from "./rejoin-file.ts";
 /** What a member without data knows about the cluster that it belonged to. */
 export interface FormerCluster
   extends Pick<RejoinRecord, "clusterId" | "peerUrls">,
-    Partial<Pick<RejoinRecord, "memberId" | "credential">> {
+    Partial<Pick<RejoinRecord, "memberId" | "credential" | "own">> {
   /** How to leave that cluster instead of rejoining it. */
   readonly remedy: string;
 }

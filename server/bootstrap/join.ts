@@ -12,12 +12,14 @@ import type { Member } from "../core/state/cluster/member-codec.ts";
 import { memberIdOf } from "../core/state/cluster/member-id.ts";
 import { acceptedFeatureVersions } from "../core/state/feature-version.ts";
 import { type JoinedCluster, otherPeerUrls, StartError } from "../datadir/identity.ts";
+import { describeSetAside } from "../datadir/set-aside.ts";
 import { readCheckedJson, writeCheckedJson } from "../lib/checked-json.ts";
 import type { Clock } from "../lib/clock.ts";
 import type { Disk } from "../lib/disk.ts";
 import type { Logger } from "../lib/logger.ts";
 import { sleep } from "../lib/sleep.ts";
 import { hasDirectoryId } from "../peers/known-directories.ts";
+import { areSameUrls } from "../peers/moved-peers.ts";
 import type { FormerCluster } from "./former-cluster.ts";
 import { findRejoinRecord, type RejoinFile } from "./rejoin-file.ts";
 
@@ -76,6 +78,10 @@ export async function joinIfNeeded(options: JoinOptions): Promise<JoinedCluster 
   const stored = findRejoinRecord(disk, dir, rejoinFile);
   const record = stored ? { ...stored, remedy: `delete ${stored.path}` } : await options.findFormerCluster?.();
   const { name, initialCluster, initialClusterState, initialSnapshot } = config;
+  const setAside = describeSetAside(disk, dir);
+  // A new cluster would delete that data, which may be the last copy.
+  if (setAside !== undefined && record === undefined)
+    throw new StartError(`failed to rejoin the cluster: the rejoin file is missing. ${setAside}`);
   if (config.join === undefined && record === undefined) {
     const obstacle = initialClusterState === "new" ? await options.findBootstrapObstacle?.() : undefined;
     if (obstacle !== undefined) throw new StartError(`failed to bootstrap a cluster: ${obstacle}`);
@@ -220,10 +226,13 @@ export class Joiner {
 
   #requestOf(memberId: bigint): JoinRequest {
     const { config } = this.#options;
+    const advertised = config.initialAdvertisePeerUrls;
+    // With unchanged flags, the member is still at the URLs at which it last ran.
+    const own = this.#record?.own;
     return {
       kind: "join",
       memberId,
-      peerUrls: [...config.initialAdvertisePeerUrls].sort(),
+      peerUrls: [...(own && areSameUrls(own.advertised, advertised) ? own.registered : advertised)].sort(),
       clusterId: BigInt(`0x${this.#record?.clusterId ?? 0}`),
       maxFeatureVersion: acceptedFeatureVersions(config).max,
       token: config.join?.token,
@@ -262,7 +271,7 @@ export class Joiner {
     reason: string,
     delayMs = retryMs,
     message = "waiting to join the cluster",
-    advice = this.#record && adviceFor(this.#record),
+    advice = describeSetAside(this.#options.disk, this.#options.dir) ?? (this.#record && adviceFor(this.#record)),
   ): Promise<void> {
     const { clock, logger, signal } = this.#options;
     if (reason !== this.#logged.reason || clock.nowMs() - this.#logged.atMs >= reminderMs) {

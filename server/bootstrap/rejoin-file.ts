@@ -10,6 +10,7 @@ import { requiredFeatureVersions } from "../core/state/feature-version.ts";
 import { StartError } from "../datadir/identity.ts";
 import { readCheckedJson, writeCheckedJson } from "../lib/checked-json.ts";
 import type { Disk } from "../lib/disk.ts";
+import { areSameUrls } from "../peers/moved-peers.ts";
 
 /** IDs are hexadecimal. */
 export interface RejoinRecord {
@@ -19,6 +20,8 @@ export interface RejoinRecord {
   readonly credential: string;
   /** The peer URLs of the other members. */
   readonly peerUrls: readonly string[];
+  /** Set if the member runs at other peer URLs than its flags advertise, which a restart ignores. */
+  readonly own?: { readonly advertised: readonly string[]; readonly registered: readonly string[] };
 }
 
 export interface RejoinFile {
@@ -82,6 +85,7 @@ export interface RejoinFileWriterOptions {
   readonly clusterId: bigint;
   /** Whether this member was started with `--join`. */
   readonly hasJoinFlag: boolean;
+  readonly advertisedUrls: readonly string[];
   /** Returns an unpredictable 64-bit number. */
   readonly randomId: () => bigint;
 }
@@ -137,7 +141,8 @@ export class RejoinFileWriter {
   /** Durably records the other members and one that is about to be added. Writes only if the content changes. */
   write(file: RejoinFile, addedPeerUrls: readonly string[]): Promise<RejoinRecord> {
     const writing = this.#writing.then(async () => {
-      const { replica, clusterId } = this.#options;
+      const { replica, clusterId, advertisedUrls: advertised } = this.#options;
+      const registered = replica.machine.members.get(replica.memberId)?.peerUrls ?? advertised;
       const others = replica.machine.members.list().filter(({ id }) => id !== replica.memberId);
       const record: RejoinRecord = {
         format: 1,
@@ -145,6 +150,7 @@ export class RejoinFileWriter {
         memberId: replica.memberId.toString(16),
         credential: this.#credential(),
         peerUrls: [...new Set([...others.flatMap(({ peerUrls }) => peerUrls), ...addedPeerUrls])].sort(),
+        ...(!areSameUrls(registered, advertised) && { own: { advertised, registered } }),
       };
       if (JSON.stringify(record) === this.#written.get(file)) return record;
       await makeDirDurably(file.disk, dirname(file.path));

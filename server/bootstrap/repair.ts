@@ -3,7 +3,7 @@
 import { join } from "node:path";
 import { isCorruption } from "../core/replica/maintenance/corruption-handler.ts";
 import { replacementAdvice, StartError } from "../datadir/identity.ts";
-import { isQuarantined, quarantinePathOf, readCorruption, writeQuarantine } from "../datadir/quarantine.ts";
+import { isQuarantined, quarantinePathOf, quarantineCorrupt, readCorruption } from "../datadir/quarantine.ts";
 import { type DataDirs, setAside, setAsideName } from "../datadir/set-aside.ts";
 import { Joiner, type JoinerOptions } from "./join.ts";
 import { localRejoinFile, readRejoinFile } from "./rejoin-file.ts";
@@ -19,8 +19,7 @@ export async function recordCorruption({ disk, dir }: DataDirs, error: unknown):
   if (!isCorruption(error)) return error;
   try {
     if (isQuarantined(disk, dir) || readRejoinFile(localRejoinFile(disk, dir)) === undefined) return error;
-    const message = `${error.message}. To replace this member, ${replacementAdvice}.`;
-    await writeQuarantine(disk, dir, { message, corruption: error.message });
+    await quarantineCorrupt(disk, dir, error.message);
     return new RepairRequiredError(error.message, { cause: error });
   } catch (failure) {
     const cause = `failed to prepare its repair: ${(failure as Error).message}`;
@@ -53,5 +52,10 @@ export async function repairIfNeeded(options: JoinerOptions & DataDirs): Promise
   }
   await setAside(options);
   const path = join(dir, setAsideName);
-  logger.log("warn", "set the corrupt data aside; rejoining the cluster", { ...fields, audit: "member.repair", path });
+  logger.log("warn", "set the corrupt data aside; rejoining the cluster", {
+    ...fields,
+    audit: "member.repair",
+    outcome: "success",
+    path,
+  });
 }

@@ -18,8 +18,23 @@ interface QuarantineFile {
 export const quarantinePathOf = (dir: string): string => join(dir, fileName);
 export const isQuarantined = (disk: Disk, dir: string): boolean => disk.list(dir).includes(fileName);
 
-export const writeQuarantine = (disk: Disk, dir: string, content: QuarantineFile): Promise<void> =>
+const writeQuarantine = (disk: Disk, dir: string, content: QuarantineFile): Promise<void> =>
   writeCheckedJson(disk, dir, quarantinePathOf(dir), content);
+
+const corruptionOf = (corruption: string): QuarantineFile => ({
+  message: `${corruption}. To replace this member, ${replacementAdvice}.`,
+  corruption,
+});
+
+/** On a full disk, the file stays empty. Without it, a member whose rows are wrong would serve them after a restart. */
+export async function quarantineCorrupt(disk: Disk, dir: string, cause: string): Promise<void> {
+  try {
+    await writeQuarantine(disk, dir, corruptionOf(cause));
+  } catch {
+    if (!isQuarantined(disk, dir)) await disk.open(quarantinePathOf(dir), "create").close();
+    await disk.syncDir(dir);
+  }
+}
 
 /** Returns the corruption that the data directory is quarantined for, if any. */
 export function readCorruption(disk: Disk, dir: string): string | undefined {
@@ -28,6 +43,10 @@ export function readCorruption(disk: Disk, dir: string): string | undefined {
 
 function readQuarantine(disk: Disk, dir: string): QuarantineFile {
   try {
+    const file = disk.open(quarantinePathOf(dir), "existing");
+    const isEmpty = file.sizeBytes() === 0;
+    void file.close();
+    if (isEmpty) return corruptionOf("this member's data is corrupt, and the cause could not be written to its disk");
     return readCheckedJson(disk, quarantinePathOf(dir)) as QuarantineFile;
   } catch (cause) {
     return {

@@ -12,6 +12,7 @@ export interface DataDirs {
 }
 
 export const setAsideName = "previous";
+const walSetAsideName = "quorate-previous-wal";
 /** An empty file that exists while only part of the data has been moved. */
 const markerName = "setting-aside";
 /** The directory lock, the rejoin file and the files for TLS belong to the machine, not to the member ID. */
@@ -19,7 +20,19 @@ const keptNames = /^(holder.*|door|rejoin\.json|requires-tls|(client|peer)-certi
 /** A WAL directory may be the root of a volume, with other files in it. */
 const walNames = /^(\d+\.log|spare\.tmp|owner\.json)$/;
 
-const rootsOf = ({ dir, walDir }: DataDirs): string[] => (walDir === undefined ? [dir] : [dir, walDir]);
+/** Returns each directory that has data, with the name of the subdirectory that the data is moved to. */
+function rootsOf({ dir, walDir }: DataDirs): (readonly [root: string, name: string])[] {
+  return [[dir, setAsideName], ...(walDir === undefined ? [] : [[walDir, walSetAsideName] as const])];
+}
+
+/** Returns advice for an operator whose cluster is lost, if data has been set aside. */
+export function describeSetAside(disk: Disk, dir: string): string | undefined {
+  if (!disk.list(dir).includes(setAsideName)) return undefined;
+  return (
+    `This member's former data is in ${join(dir, setAsideName)}, and in ${walSetAsideName} of a --wal-dir. If the ` +
+    "other members are lost, stop this one, move those files back and start it with --force-new-cluster."
+  );
+}
 
 /** Call it only with the leader's grant, which makes any data that was set aside earlier obsolete. It is safe against a crash. */
 export async function setAside(dirs: DataDirs): Promise<void> {
@@ -42,8 +55,8 @@ export async function resumeSetAside(dirs: DataDirs): Promise<void> {
   const containsWal = (name: string): boolean => `${walDir}${sep}`.startsWith(resolve(dir, name) + sep);
   const isData = (name: string): boolean =>
     name !== markerName && name !== setAsideName && !keptNames.test(name) && !containsWal(name);
-  for (const root of rootsOf(dirs)) {
-    const target = join(root, setAsideName);
+  for (const [root, targetName] of rootsOf(dirs)) {
+    const target = join(root, targetName);
     disk.makeDir(target);
     await disk.syncDir(root);
     const names = disk.list(root).filter((name) => (root === dir ? isData(name) : walNames.test(name)));
@@ -58,9 +71,9 @@ export async function resumeSetAside(dirs: DataDirs): Promise<void> {
 /** Deletes the data that was set aside, and returns whether there was any. */
 export async function removeSetAside(dirs: DataDirs): Promise<boolean> {
   const { disk } = dirs;
-  const roots = rootsOf(dirs).filter((root) => disk.list(root).includes(setAsideName));
-  for (const root of roots) {
-    await disk.removeTree(join(root, setAsideName));
+  const roots = rootsOf(dirs).filter(([root, name]) => disk.list(root).includes(name));
+  for (const [root, name] of roots) {
+    await disk.removeTree(join(root, name));
     await disk.syncDir(root);
   }
   return roots.length > 0;

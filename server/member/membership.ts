@@ -68,7 +68,17 @@ export class Membership {
     const { randomId } = options;
     this.#handler = new JoinHandler({
       replica,
-      repairs: new RepairHandler({ replica, transport, maxLearners, storeBytes, randomId, clock, signal, logger }),
+      repairs: new RepairHandler({
+        replica,
+        transport,
+        unreachableMs: (id) => this.#autopilot.unreachableMs(id),
+        maxLearners,
+        storeBytes,
+        randomId,
+        clock,
+        signal,
+        logger,
+      }),
       autopilot: this.#autopilot,
       clusterId,
       maxLearners,
@@ -90,7 +100,15 @@ export class Membership {
     this.#autopilot.start();
     const localFile = localRejoinFile(dirs.disk, dirs.dir);
     const hasJoinFlag = config.join !== undefined;
-    this.#writer = new RejoinFileWriter({ file, localFile, replica: core.replica, clusterId, hasJoinFlag, randomId });
+    this.#writer = new RejoinFileWriter({
+      file,
+      localFile,
+      replica: core.replica,
+      clusterId,
+      hasJoinFlag,
+      advertisedUrls: config.initialAdvertisePeerUrls,
+      randomId,
+    });
     this.#updateRejoinFile(this.#writer).catch(onFailed);
   }
 

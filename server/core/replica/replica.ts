@@ -440,7 +440,10 @@ export class Replica {
         this.#readyLoop.schedule();
       },
       onRequest: async (request) => {
-        if (request.kind === "health") return this.health.handleProbe();
+        if (request.kind === "health")
+          return this.maintenance.corruption.isCorrupt
+            ? { kind: "failed", code: "corrupt" }
+            : this.health.handleProbe();
         if (request.kind === "snapshot-offer") return this.snapshotter.handleOffer();
         return isLeaderRequest(request)
           ? this.leaderForwarder.handle(request)

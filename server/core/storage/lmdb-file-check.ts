@@ -130,7 +130,7 @@ class FileCheck {
 
   #read(position: number, length: number): DataView {
     const bytes = new Uint8Array(length);
-    this.#expect(readFully(this.#descriptor, bytes, position), "the end of the file");
+    this.#expect(readFully(this.#descriptor, bytes, position), `the content at byte ${position}`);
     return new DataView(bytes.buffer);
   }
 

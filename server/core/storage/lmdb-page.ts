@@ -29,10 +29,15 @@ export function treeAt(bytes: Uint8Array, at: number): Tree {
   return { flags, depth, rows: uint64At(view, 32), root: uint64At(view, 40) };
 }
 
-/** Fills `target` from a file. Returns false if the file ends before that. */
+/** Fills `target` from a file. Returns false if the file ends before that, or has a bad sector there. */
 export function readFully(descriptor: number, target: Uint8Array, position: number): boolean {
   if (!Number.isSafeInteger(position + target.length)) return false;
-  return readSync(descriptor, target, 0, target.length, position) === target.length;
+  try {
+    return readSync(descriptor, target, 0, target.length, position) === target.length;
+  } catch (error) {
+    if ((error as NodeJS.ErrnoException).code === "EIO") return false;
+    throw error;
+  }
 }
 
 export class Page {

@@ -146,7 +146,7 @@ export class RepairCluster implements AsyncDisposable {
       for (const [index, { clientUrl }] of this.specs.entries()) {
         const has = (name: string): boolean => existsSync(join(this.memberDir(index), name));
         if (has("quarantine.json") || has("previous") || !has("rejoin.json")) return false;
-        if (existsSync(join(this.walDir(index), "previous"))) return false;
+        if (existsSync(join(this.walDir(index), "quorate-previous-wal"))) return false;
         const response = await fetch(`${clientUrl}/metrics`).catch(() => undefined);
         if (!/^etcd_server_is_learner 0$/m.test((await response?.text()) ?? "")) return false;
         if (!(await fetch(`${clientUrl}/health`).catch(() => undefined))?.ok) return false;

@@ -65,7 +65,7 @@ export const repairMutants: readonly Mutant[] = [
     name: "repair/two-at-once",
     description: "Two members set their data aside at the same time.",
     file: handler,
-    line: "if (members.list().some(isBeingRepaired) || settings.list(joinerPrefix).length > 0)",
+    line: "if (isGranted || joiners.some((joiner) => unreachableMs(joiner) < abandonedMs))",
     broken: "if (false)",
   },
   {

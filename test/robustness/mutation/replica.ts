@@ -149,14 +149,14 @@ export const replicaMutants: readonly Mutant[] = [
     name: "replica/majority-of-answers",
     description: "The hash majority is computed over the responding members instead of all members.",
     file: "server/core/replica/maintenance/corruption-checks.ts",
-    line: "ids.length > memberCount / 2",
-    broken: "ids.length > hashes.length / 2",
+    line: "votesOf(ids) > memberCount / 2",
+    broken: "votesOf(ids) > hashes.length / 2",
   },
   {
     name: "replica/first-hash-is-right",
     description: "The member that compares hashes assumes that its own hash is correct.",
     file: "server/core/replica/maintenance/corruption-checks.ts",
-    line: "const majority = [...byHash.values()].find((ids) => ids.length > memberCount / 2);",
+    line: "const majority = [...byHash.values()].find((ids) => votesOf(ids) > memberCount / 2);",
     broken: "const [majority] = byHash.values();",
   },
 ];

@@ -170,8 +170,8 @@ export class RepairFaults {
     if (host !== undefined) return `${host.config.name} has not been repaired`;
     if (running(this.#world).some(({ core }) => core?.replica.machine.alarms.isRaised("corrupt")))
       return "the CORRUPT alarm is raised";
-    if (running(this.#world).some(({ core }) => core?.replica.maintenance.corruption.isLeaving))
-      return "a member is about to stop";
+    if (running(this.#world).some(({ core }) => core?.replica.maintenance.corruption.isCorrupt))
+      return "a member knows that it is corrupt";
     const keeping = this.#hosts.find(({ member }) => member?.disk.list(memberDir).includes(setAsideName));
     return keeping && `${keeping.config.name} has not deleted its old data`;
   }

@@ -1,6 +1,6 @@
 // Repairs of members in this process, on real LMDB and sockets, and the files that a repair relies on.
 import assert from "node:assert/strict";
-import { existsSync, readFileSync, writeFileSync } from "node:fs";
+import { existsSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { connect } from "../../../sdk/index.ts";
@@ -15,9 +15,12 @@ import { type MemberSpec, memberFlags, planMembers } from "../../support/members
 import { tempDir } from "../../support/temp-dir.ts";
 import { waitFor } from "../../support/wait.ts";
 
-async function start(spec: MemberSpec, logger: Logger): Promise<OpenMember> {
+async function start(spec: MemberSpec, logger: Logger, hasInitialFlags = true): Promise<OpenMember> {
   const flags = [...memberFlags(spec), "--heartbeat-interval=30", "--election-timeout=300", "--rejoin-file=none"];
-  const resolved = await resolveConfig(flags, {});
+  const resolved = await resolveConfig(
+    flags.filter((flag) => hasInitialFlags || !flag.startsWith("--initial-")),
+    {},
+  );
   assert(resolved.kind === "config");
   const onFailed = (error: unknown): never => assert.fail(error as Error);
   return (await startMember(resolved.config.member, { logger, onFailed })) as OpenMember;
@@ -28,11 +31,25 @@ const loggerTo = (messages: string[]): Logger => ({
   child: () => loggerTo(messages),
 });
 
+function damageValue(dataDir: string): void {
+  const path = join(dataDir, "member", "store", "gen-1", "data.mdb");
+  writeFileSync(path, readFileSync(path, "latin1").replaceAll("never read", "never reed"), "latin1");
+}
+
+function markCrashes(dataDir: string, count: number): void {
+  for (let run = 1; run <= count; run++) writeFileSync(join(dataDir, "member", `run-${run}`), "");
+}
+
 test("a member whose writes diverge replaces itself without a restart or an alarm", async (t) => {
   const specs = await planMembers(tempDir(t), 3);
   const messages: string[] = [];
   const members = await Promise.all(specs.map((spec) => start(spec, loggerTo(messages))));
   t.after(() => Promise.all(members.map((member) => member.close())));
+  // A restart ignores these flags, so a repair must not need them.
+  await members[0]!.close();
+  members[0] = await start(specs[0], loggerTo(messages), false);
+  // The quarantine must hold even if its file cannot be written.
+  mkdirSync(join(specs[0].dataDir, "member", "quarantine.json.tmp"));
   const [victim, other] = members as [OpenMember, OpenMember];
   const { memberId } = victim;
   await using client = await connect({ endpoints: [specs[1]!.clientUrl] });
@@ -58,6 +75,26 @@ test("a member whose writes diverge replaces itself without a restart or an alar
   assert.match(metrics, /^quorate_member_repair_timestamp_seconds\{member="m1"\} 1\d{9}/m);
 });
 
+test("a member that finds corruption before it serves is repaired by the same start", async (t) => {
+  const specs = await planMembers(tempDir(t), 3);
+  const members = await Promise.all(specs.map((spec) => start(spec, silentLogger)));
+  t.after(() => Promise.all(members.map((member) => member.close())));
+  const { memberId, replica } = members[0]!;
+  await using client = await connect({ endpoints: [specs[0].clientUrl] });
+  await client.kv.put("key", "a value that is never read");
+  await client.close();
+  await waitFor(
+    "the member has a credential",
+    () => replica.machine.settings.list("membership/credential/").length === 3,
+  );
+  await members[0]!.close();
+  damageValue(specs[0].dataDir);
+  markCrashes(specs[0].dataDir, 3);
+  members[0] = await start(specs[0], silentLogger);
+  assert.notEqual(members[0].memberId, memberId);
+  assert.equal(await members[0].replica.maintenance.scrubber.run(), true);
+});
+
 test("a member verifies its store before it serves only after three crashes in a row", async (t) => {
   const dataDir = tempDir(t);
   const member = await startLocalMember(dataDir, undefined, [], silentLogger);
@@ -65,10 +102,9 @@ test("a member verifies its store before it serves only after three crashes in a
   await client.kv.put("key", "a value that is never read");
   await client.close();
   await member.close();
-  const path = join(dataDir, "member", "store", "gen-1", "data.mdb");
-  writeFileSync(path, readFileSync(path, "latin1").replaceAll("never read", "never reed"), "latin1");
+  damageValue(dataDir);
   for (const crashes of [2, 3]) {
-    for (let run = 1; run <= crashes; run++) writeFileSync(join(dataDir, "member", `run-${run}`), "");
+    markCrashes(dataDir, crashes);
     const messages: string[] = [];
     await using _ = await startLocalMember(dataDir, undefined, [], loggerTo(messages));
     assert.equal(messages.includes("found a corrupt record in the store"), crashes === 3);
@@ -78,7 +114,7 @@ test("a member verifies its store before it serves only after three crashes in a
 
 test("a power loss at any step of setting data aside loses no file, and leaves all or none in place", async () => {
   const data = ["/m/identity.json", "/m/quarantine.json", "/m/store/data.mdb", "/w/000000000001.log", "/w/owner.json"];
-  const kept = ["/m/rejoin.json", "/m/holder/lock.mdb", "/w/unrelated"];
+  const kept = ["/m/rejoin.json", "/m/holder/lock.mdb", "/w/previous/unrelated"];
   const pristine = new MemoryDisk({ random: createRandom(1) });
   for (const path of [...data, ...kept]) {
     pristine.makeDir(join(path, ".."));
@@ -88,7 +124,8 @@ test("a power loss at any step of setting data aside loses no file, and leaves a
     const names = path.split("/").slice(1);
     return names.every((name, depth) => disk.list(`/${names.slice(0, depth).join("/")}`).includes(name));
   };
-  const asideOf = (path: string): string => path.replace(/^\/./, "$&/previous");
+  const asideOf = (path: string): string =>
+    path.replace(/^\/m/, "$&/previous").replace(/^\/w/, "$&/quorate-previous-wal");
   for (let seed = 0; seed < 100; seed++) {
     let operations = seed % 10;
     const random = createRandom(seed);

@@ -28,6 +28,8 @@ export interface CorruptionChecksOptions {
   readonly logger: Logger;
   /** Returns the IDs of the other members. */
   readonly others: () => readonly bigint[];
+  /** Returns the IDs of the learners. */
+  readonly learners: () => readonly bigint[];
   readonly isLeader: () => boolean;
   /** Raises the CORRUPT alarm for a member, or for 0n if the corrupt member is unknown. Idempotent. */
   readonly raiseAlarm: (memberId: bigint) => Promise<unknown>;
@@ -299,7 +301,11 @@ export class CorruptionChecks {
         }
       }),
     );
-    return { hashes, differing: differingOf(hashes, ids.length + 1), unchecked, isOneBuild };
+    const learners = this.#options.learners();
+    const voterCount = [memberId, ...ids].filter((id) => !learners.includes(id)).length;
+    // A single voter is no witness of its own data, so its learners count.
+    const differing = voterCount > 1 ? differingOf(hashes, voterCount, learners) : differingOf(hashes, ids.length + 1);
+    return { hashes, differing, unchecked, isOneBuild };
   }
 
   /** Sends a request to any member, including this one, if its build understands it. */
@@ -336,13 +342,20 @@ export class CorruptionChecks {
 }
 
 /**
- * Returns the members whose hash differs from the one shared by a majority of all members, or `[0n]` if there is none.
+ * Returns the members whose hash differs from the one shared by a majority of `memberCount`, or `[0n]` if there is none.
+ *
+ * @param uncounted Members that are compared, but are no part of a majority.
  */
-export function differingOf(hashes: readonly MemberHash[], memberCount: number): readonly bigint[] {
+export function differingOf(
+  hashes: readonly MemberHash[],
+  memberCount: number,
+  uncounted: readonly bigint[] = [],
+): readonly bigint[] {
   const byHash = new Map<number, bigint[]>();
   for (const { id, hash } of hashes) byHash.set(hash, [...(byHash.get(hash) ?? []), id]);
   if (byHash.size <= 1) return [];
-  const majority = [...byHash.values()].find((ids) => ids.length > memberCount / 2);
+  const votesOf = (ids: readonly bigint[]): number => ids.filter((id) => !uncounted.includes(id)).length;
+  const majority = [...byHash.values()].find((ids) => votesOf(ids) > memberCount / 2);
   if (majority === undefined) return [0n];
   return hashes.map(({ id }) => id).filter((id) => !majority.includes(id));
 }

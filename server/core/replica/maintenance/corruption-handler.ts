@@ -7,6 +7,7 @@ import type { Alarm } from "../../state/command.ts";
 import type { StateMachine } from "../../state/state-machine.ts";
 import { CorruptRecordError, StorageError } from "../../storage/backend.ts";
 import { WalError } from "../../wal/wal-error.ts";
+import { ReplicaError } from "../errors.ts";
 import type { Transport } from "../transport.ts";
 
 /** This member's store is corrupt, and the other members can continue without it. */
@@ -27,7 +28,7 @@ export function isCorruption(error: unknown): error is Error {
 export interface CorruptionHandlerOptions {
   readonly memberId: bigint;
   readonly machine: StateMachine;
-  readonly transport: Pick<Transport, "connectedMs">;
+  readonly transport: Pick<Transport, "call" | "connectedMs">;
   readonly clock: Clock;
   readonly logger: Logger;
   readonly signal: AbortSignal;
@@ -41,7 +42,8 @@ const pollMs = 1000;
 
 export class CorruptionHandler {
   readonly #options: CorruptionHandlerOptions;
-  #isHandling = false;
+  /** A corrupt member is `needed` while the others have no quorum without it. */
+  #state: "intact" | "leaving" | "needed" = "intact";
 
   constructor(options: CorruptionHandlerOptions) {
     this.#options = options;
@@ -52,38 +54,46 @@ export class CorruptionHandler {
    * Until then it keeps serving, which is safe because reads are verified, and the CORRUPT alarm blocks writes.
    */
   report(error: Error): void {
-    if (this.#isHandling) return;
-    this.#isHandling = true;
-    this.#handle(error)
-      .catch(this.#options.onFailed)
-      .finally(() => {
-        this.#isHandling = false;
-      });
+    if (this.isCorrupt) return;
+    this.#state = "leaving";
+    this.#handle(error).catch(this.#options.onFailed);
+  }
+
+  get isCorrupt(): boolean {
+    return this.#state !== "intact";
   }
 
   /** Whether this member is about to stop. */
   get isLeaving(): boolean {
-    return this.#isHandling && this.#othersHaveQuorum();
+    return this.#state === "leaving";
   }
 
   /** Stops this member at once, because its wrong rows have valid checksums. Returns false if the others need it. */
   onOutvoted(): boolean {
-    if (!this.#othersHaveQuorum()) return false;
+    if (!this.#isQuorum(this.#workingVoters())) return false;
+    this.#state = "leaving";
     this.#stop("its data differs from that of a majority of the members");
     return true;
   }
 
   async #handle(error: Error): Promise<void> {
     const { memberId, machine, clock, logger, signal, proposeAlarm, transferLeadership } = this.#options;
-    logger.log("error", "found a corrupt record in the store", {
-      "local-member-id": memberId.toString(16),
-      error: error.message,
-      "others-can-go-on": this.#othersHaveQuorum(),
-    });
+    const fields = { "local-member-id": memberId.toString(16), error: error.message };
+    logger.log("error", "found a corrupt record in the store", fields);
     const alarm = { memberId, type: "corrupt" } as const;
-    for (let wasRaised = false; !this.#othersHaveQuorum(); await sleep(clock, pollMs, signal)) {
-      // An operator who disarms the alarm wants to go on with this data, until the next scrub finds the row again.
-      if (signal.aborted || (wasRaised && !machine.alarms.has(alarm))) return;
+    for (let wasRaised = false; !signal.aborted; await sleep(clock, pollMs, signal)) {
+      if (await this.#othersHaveQuorum()) {
+        this.#state = "leaving";
+        await transferLeadership();
+        // The transfer may have failed because a member has stopped meanwhile.
+        if (await this.#othersHaveQuorum()) return this.#stop(error.message, error);
+      }
+      this.#state = "needed";
+      if (wasRaised && !machine.alarms.has(alarm)) {
+        // An operator wants to go on with this data, until the next scrub finds the row again.
+        this.#state = "intact";
+        return;
+      }
       if (!machine.alarms.has(alarm)) {
         await proposeAlarm(alarm, true).catch((cause: unknown) => {
           logger.log("warn", "failed to raise the CORRUPT alarm; retrying", { error: String(cause) });
@@ -91,20 +101,43 @@ export class CorruptionHandler {
       }
       wasRaised = machine.alarms.has(alarm);
     }
-    await transferLeadership();
-    this.#stop(error.message, error);
   }
 
   #stop(reason: string, cause?: Error): void {
     this.#options.onFailed(new CorruptStoreError(`this member's store is corrupt: ${reason}`, { cause }));
   }
 
-  /** Whether the other voters that are connected, and not known to be corrupt, form a quorum. */
-  #othersHaveQuorum(): boolean {
+  /**
+   * Probes the other voters. A member reports its corruption to probes before it sends its own, so of two that find
+   * corruption at the same time, at least one sees the other and stays.
+   */
+  async #othersHaveQuorum(): Promise<boolean> {
+    const intact: bigint[] = [];
+    const probe = async (id: bigint): Promise<void> => {
+      try {
+        const response = await this.#options.transport.call(id, { kind: "health" });
+        if (response.kind !== "failed" || response.code !== "corrupt") intact.push(id);
+      } catch (error) {
+        if (!(error instanceof ReplicaError)) throw error;
+      }
+    };
+    await Promise.all(this.#workingVoters().map(probe));
+    return this.#isQuorum(intact);
+  }
+
+  /** Returns the other voters that are connected and have no CORRUPT alarm. */
+  #workingVoters(): bigint[] {
     const { machine, memberId, transport } = this.#options;
-    const voters = machine.members.list().filter(({ isLearner }) => !isLearner);
     const isWorking = (id: bigint): boolean =>
       transport.connectedMs(id) !== undefined && !machine.alarms.has({ memberId: id, type: "corrupt" });
-    return voters.filter(({ id }) => id !== memberId && isWorking(id)).length > voters.length / 2;
+    return this.#voters().filter((id) => id !== memberId && isWorking(id));
+  }
+
+  #isQuorum(ids: readonly bigint[]): boolean {
+    return ids.length > this.#voters().length / 2;
+  }
+
+  #voters(): bigint[] {
+    return this.#options.machine.members.list().flatMap(({ id, isLearner }) => (isLearner ? [] : [id]));
   }
 }

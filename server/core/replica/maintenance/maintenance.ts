@@ -117,6 +117,7 @@ export class Maintenance {
       clock,
       logger: logger.child("replica/corruption-checks"),
       others: () => this.#others,
+      learners: () => machine.members.list().flatMap(({ id, isLearner }) => (isLearner ? [id] : [])),
       isLeader,
       raiseAlarm: async (id) => {
         const alarm = { memberId: id, type: "corrupt" } as const;

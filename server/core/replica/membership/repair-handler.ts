@@ -7,11 +7,13 @@ import type { Member } from "../../state/cluster/member-codec.ts";
 import type { Replica } from "../replica.ts";
 import type { Transport } from "../transport.ts";
 import type { NewMemberResponse, RepairRequest } from "./join-protocol.ts";
-import { joinerPrefix, putSetting, type Repair, repairsOf, repairsSetting } from "./records.ts";
+import { joinerPrefix, memberIdOfSetting, putSetting, type Repair, repairsOf, repairsSetting } from "./records.ts";
 
 export interface RepairHandlerOptions {
   readonly replica: Replica;
   readonly transport: Pick<Transport, "connectedMs">;
+  /** See `Autopilot.unreachableMs`. */
+  readonly unreachableMs: (id: bigint) => number;
   readonly maxLearners: number;
   /** Returns the bytes in use in this member's store. */
   readonly storeBytes: () => number;
@@ -29,6 +31,8 @@ const maxRecords = 10;
 const maxNameLength = 100;
 /** A member that asks again later needs a new examination. */
 const grantValidMs = 60_000;
+/** A member that has made no progress with its repair or join for this long no longer delays other repairs. */
+const abandonedMs = 10 * 60_000;
 /** The delay after a failed examination. Each one reads the stores of all members, so they rest most of the time. */
 const retry = { minMs: 5000, timesDuration: 4 } as const;
 /** For the WAL, and for the reserve that loading a snapshot leaves. */
@@ -81,16 +85,17 @@ export class RepairHandler {
 
   /** Returns the reason why no repair of this member may begin now, if any. */
   #findObstacle({ id }: Member): string | undefined {
-    const { replica, transport, maxLearners } = this.#options;
+    const { replica, transport, maxLearners, unreachableMs } = this.#options;
     const { members, settings } = replica.machine;
     const earlier = repairsOf(settings).filter(({ memberId }) => memberId !== id.toString(16));
-    const isBeingRepaired = ({ id: other }: Member): boolean =>
-      other.toString(16) === earlier.at(-1)?.memberId &&
-      other !== replica.memberId &&
-      transport.connectedMs(other) === undefined;
-    if (members.list().some(isBeingRepaired) || settings.list(joinerPrefix).length > 0)
+    const last = earlier.at(-1);
+    const granted = last && this.#ageMs(last) < abandonedMs ? members.get(BigInt(`0x${last.memberId}`)) : undefined;
+    const isGranted = granted && granted.id !== replica.memberId && transport.connectedMs(granted.id) === undefined;
+    const joiners = settings.list(joinerPrefix).map(([name]) => memberIdOfSetting(name));
+    if (isGranted || joiners.some((joiner) => unreachableMs(joiner) < abandonedMs))
       return "another member is being repaired or is joining";
-    if (members.list().length - this.#voters().length >= maxLearners)
+    // A join evicts a learner that has abandoned its own.
+    if (members.list().filter((member) => member.isLearner && !joiners.includes(member.id)).length >= maxLearners)
       return `the cluster has reached --max-learners=${maxLearners}; promote or remove a learner, or raise the limit`;
     if (earlier.filter((repair) => this.#ageMs(repair) < rateLimit.periodMs).length >= rateLimit.repairs)
       return `the cluster has had ${rateLimit.repairs} repairs within an hour; check the disks`;
@@ -122,6 +127,8 @@ export class RepairHandler {
       const failed = [...problems].filter(([id, problem]) => id !== member.id && problem !== "");
       return failed.map(([id, problem]) => `${id.toString(16)}: ${problem}`).join(", ");
     }
+    // This alarm means that members differed without a majority. They now agree, apart from the one that has stopped.
+    if (healthy.length === voters.length - 1) await replica.maintenance.disarmCorruptAlarm(0n);
     const obstacle = replica.roleState.term === term ? this.#findObstacle(member) : "the leader has changed";
     if (obstacle !== undefined) return obstacle;
     const memberId = member.id.toString(16);

@@ -54,6 +54,9 @@ test("members that differ from the majority are corrupt; without a majority the 
   assert.deepEqual(differingOf(hashes(5, 6), 3), [0n]);
   assert.deepEqual(differingOf(hashes(5, 6), 2), [0n]);
   assert.deepEqual(differingOf(hashes(5, 6, 7, 5, 5), 5), [2n, 3n]);
+  assert.deepEqual(differingOf(hashes(5, 6, 5), 3, [4n]), [2n]);
+  // Learners, which are copies of the leader, outvote nobody.
+  assert.deepEqual(differingOf(hashes(5, 6, 6, 5, 5), 3, [4n, 5n]), [1n, 4n, 5n]);
   // The missing members may agree with either hash.
   assert.deepEqual(differingOf(hashes(5, 5, 6), 5), [0n]);
 });
@@ -188,6 +191,22 @@ test("a corrupt member serves while the others need it, and stops when they no l
   follower.connectedMs = undefined;
   await world.until(() => follower.failures.length > 0);
   await world.close();
+});
+
+test("of two members that find corruption at the same time, at most one stops", async () => {
+  for (const pair of [
+    [0, 1],
+    [1, 2],
+  ]) {
+    const { world, leader } = await cluster(withoutKeyHashes);
+    const victims = pair.map((index) => [leader, ...world.followers][index] as WorldMember);
+    for (const victim of victims) damage(victim);
+    await world.value(Promise.all(victims.map(({ replica }) => replica.maintenance.scrubber.run())));
+    await world.clock.advance(5000);
+    assert(victims.filter(({ failures }) => failures.length > 0).length <= 1);
+    assert.equal(await world.value((world.leader as WorldMember).read("k1")), "sound");
+    await world.close();
+  }
 });
 
 test("a leader sends no snapshot with a corrupt row, and finds the rows of long keys intact", async () => {
