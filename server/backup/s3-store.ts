@@ -1,6 +1,7 @@
 // Stores backups in an S3 bucket. Credentials come from the AWS SDK's default chain: environment variables, shared
 // files, web identity tokens and instance roles.
 
+import { createHash, getFips } from "node:crypto";
 import { Readable } from "node:stream";
 import {
   AbortMultipartUploadCommand,
@@ -83,6 +84,18 @@ export class S3Store implements ObjectStore {
         }),
       { step: "initialize" },
     );
+    // A bucket with Object Lock rejects an upload without a checksum, and this is the one that every server accepts.
+    if (endpoint !== undefined && !getFips()) {
+      this.#client.middlewareStack.add(
+        (next) => (request) => {
+          const { Body } = request.input as { readonly Body?: Uint8Array };
+          if (Body === undefined) return next(request);
+          const ContentMD5 = createHash("md5").update(Body).digest("base64");
+          return next({ ...request, input: { ...request.input, ContentMD5 } });
+        },
+        { step: "initialize" },
+      );
+    }
   }
 
   urlOf(name: string): string {

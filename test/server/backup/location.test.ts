@@ -13,7 +13,13 @@ import { dirname, join } from "node:path";
 import { Readable } from "node:stream";
 import { buffer } from "node:stream/consumers";
 import { type TestContext, test } from "node:test";
-import { CreateMultipartUploadCommand, ListMultipartUploadsCommand, PutObjectCommand } from "@aws-sdk/client-s3";
+import {
+  CreateBucketCommand,
+  CreateMultipartUploadCommand,
+  ListMultipartUploadsCommand,
+  PutObjectCommand,
+  PutObjectLockConfigurationCommand,
+} from "@aws-sdk/client-s3";
 import {
   backupNameOf,
   openBackupLocation,
@@ -171,6 +177,33 @@ async function checkUploadThroughProxy(t: TestContext, s3: SeaweedFs): Promise<v
   await withLocation(s3.url("proxied"), (location) =>
     location.upload(infoAt(1), Readable.from([content]), verify, t.signal),
   );
+}
+
+/** SeaweedFS verifies a checksum, but unlike AWS does not require one for Object Lock, so the front does. */
+async function checkObjectLock(t: TestContext, s3: SeaweedFs): Promise<void> {
+  const Bucket = "locked";
+  await s3.client.send(new CreateBucketCommand({ Bucket, ObjectLockEnabledForBucket: true }));
+  const Rule = { DefaultRetention: { Mode: "COMPLIANCE", Days: 1 } } as const;
+  const ObjectLockConfiguration = { ObjectLockEnabled: "Enabled", Rule } as const;
+  await s3.client.send(new PutObjectLockConfigurationCommand({ Bucket, ObjectLockConfiguration }));
+  const port = await startFront(
+    t,
+    (_, { method, headers }) => {
+      const hasChecksum = Object.keys(headers).some((name) => /^(content-md5$|x-amz-checksum-)/.test(name));
+      return method === "PUT" && !hasChecksum ? s3Error(400, "InvalidRequest", "a checksum is required") : undefined;
+    },
+    parseLocation(s3.url(""))?.endpoint,
+  );
+  await withLocation(`s3://${Bucket}/prod?endpoint=http://127.0.0.1:${port}`, async (location) => {
+    for (const [hour, content] of [randomBytes(5), randomBytes(9 * 2 ** 20)].entries()) {
+      const verify = async (chunks: AsyncIterable<Uint8Array>) => assert((await buffer(chunks)).equals(content));
+      await location.upload(infoAt(hour), Readable.from([content]), verify, signal);
+    }
+    const [oldest, ...others] = await location.list(signal);
+    await location.remove(oldest!, signal);
+    assert.equal(others.length, 1);
+    assert.deepEqual(await location.list(signal), others);
+  });
 }
 
 /** Makes SeaweedFS list uploads as other servers do. */
@@ -355,6 +388,7 @@ test("an S3 prefix lists only complete, verified backups", async (t) => {
     },
   });
 
+  await checkObjectLock(t, s3);
   await checkUploadListings(t, s3);
   await checkUploadThroughProxy(t, s3);
 
