@@ -1,8 +1,9 @@
 // Client-side TLS for peer connections: the certificate to present and the verification of the peer.
+import { X509Certificate } from "node:crypto";
 import { readFileSync } from "node:fs";
 import type { ConnectionOptions, TLSSocket } from "node:tls";
 import { certificateNames } from "../transport/tls/certificate.ts";
-import { checkAllowedNames, presentedCertificates } from "../transport/tls/client-verifier.ts";
+import { checkAllowedNames } from "../transport/tls/client-verifier.ts";
 import { certificateRejection } from "../transport/tls/rejection.ts";
 import { Revocations } from "../transport/tls/revocations.ts";
 import type { TlsConfig } from "../transport/tls/tls-context.ts";
@@ -41,12 +42,11 @@ export async function peerClientTls(config: TlsConfig): Promise<PeerClientTls> {
 function faultOfMember(socket: TLSSocket, config: TlsConfig, revocations: Revocations | undefined): Error | undefined {
   const { allowedCommonNames = [], allowedHostnames = [] } = config;
   try {
-    const chain = presentedCertificates(socket);
-    const [leaf] = chain;
-    if (leaf === undefined) throw new Error("no certificate presented");
+    const leaf = new X509Certificate(socket.getPeerCertificate().raw);
     const { commonName } = certificateNames(leaf);
     const fault =
-      revocations?.check(chain) ?? checkAllowedNames(leaf, commonName, { allowedCommonNames, allowedHostnames });
+      revocations?.check(revocations.chainOf(socket, leaf)) ??
+      checkAllowedNames(leaf, commonName, { allowedCommonNames, allowedHostnames });
     return fault === undefined
       ? undefined
       : new Error(certificateRejection(fault).reason.replace("client", "member's"));

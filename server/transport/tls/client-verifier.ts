@@ -1,6 +1,6 @@
 // Verifies a TLS client certificate after the handshake: it must be trusted, not revoked, and have an allowed name.
 // Client and peer listeners share this code.
-import type { X509Certificate } from "node:crypto";
+import { X509Certificate } from "node:crypto";
 import { isIP } from "node:net";
 import type { TLSSocket } from "node:tls";
 import type { ClientCertificate } from "../call-context.ts";
@@ -25,27 +25,27 @@ export type ClientVerification =
   | {
       readonly kind: "accepted";
       readonly certificate: ClientCertificate | undefined;
-      /** The certificates that the client sent, leaf first. */
+      /** The client's certificate, followed by its issuers if there is a CRL. */
       readonly chain: readonly X509Certificate[];
     }
   | {
       readonly kind: "rejected";
       readonly rejection: Rejection;
-      /** Set if a trusted CA has signed the certificate, but it has expired. */
+      /** Set if a CA of the CA file has signed the certificate, but it has expired. */
       readonly expired?: X509Certificate | undefined;
     };
 
 const maxLoggedNameLength = 128;
-/** Limits the signatures that a rejected client can make a member verify. */
-const maxChainLength = 4;
 
-/** Call this only once per connection: on Node.js 20 and 22, reading the client's chain removes it from the socket. */
+/** Call this only once per connection: on Node.js 20 and 22, reading the client's chain can remove it from the socket. */
 export function verifyClient(socket: TLSSocket, rules: ClientRules): ClientVerification {
   if (!rules.isCertificateRequired) return { kind: "accepted", certificate: undefined, chain: [] };
-  const chain = presentedCertificates(socket);
-  const [leaf] = chain;
-  if (leaf === undefined) return rejected({ kind: "missing" });
+  const { raw } = socket.getPeerCertificate();
+  if (raw === undefined) return rejected({ kind: "missing" });
   try {
+    const leaf = new X509Certificate(raw);
+    // The other certificates of an untrusted client are never read.
+    const chain = (socket.authorized ? rules.revocations?.chainOf(socket, leaf) : undefined) ?? [leaf];
     const certificate = certificateNames(leaf);
     const fault: CertificateProblem | undefined = socket.authorized
       ? (rules.revocations?.check(chain) ?? checkAllowedNames(leaf, certificate.commonName, rules))
@@ -53,21 +53,11 @@ export function verifyClient(socket: TLSSocket, rules: ClientRules): ClientVerif
     if (fault === undefined) return { kind: "accepted", certificate, chain };
     const rejection = { ...certificateRejection(fault), user: certificate.commonName.slice(0, maxLoggedNameLength) };
     // Node.js reports only the last error, so a forged certificate can have this code too.
-    const isExpired = fault.kind === "untrusted" && fault.code === "CERT_HAS_EXPIRED" && isSigned(chain, rules);
+    const isExpired = fault.kind === "untrusted" && fault.code === "CERT_HAS_EXPIRED" && rules.authorities().some((authority) => isIssuedBy(leaf, authority));
     return { kind: "rejected", rejection, expired: isExpired ? leaf : undefined };
   } catch (error) {
     return rejected({ kind: "unreadable", message: error instanceof Error ? error.message : String(error) });
   }
-}
-
-/** Whether the signatures of `chain` lead to a trusted CA, whatever the validity periods. */
-function isSigned(chain: readonly X509Certificate[], { authorities }: ClientRules): boolean {
-  for (const [index, certificate] of chain.slice(0, maxChainLength).entries()) {
-    if (authorities().some((authority) => isIssuedBy(certificate, authority))) return true;
-    const issuer = chain[index + 1];
-    if (!issuer?.ca || !isIssuedBy(certificate, issuer)) break;
-  }
-  return false;
 }
 
 /** Returns a problem if the certificate's common name or SANs are not in the allow lists. */
@@ -93,14 +83,4 @@ function matchesHost(certificate: X509Certificate, host: string): boolean {
   const options = { subject: "never", partialWildcards: false } as const;
   const found = isIP(host) === 0 ? certificate.checkHost(host, options) : certificate.checkIP(host);
   return found !== undefined;
-}
-
-/**
- * Returns the certificates that the peer sent, in order. `getPeerCertificate(true)` is not safe here: it links
- * certificates by name, so an unrelated certificate with the same name can hide the CA that verified the handshake.
- */
-export function presentedCertificates(socket: TLSSocket): X509Certificate[] {
-  const chain: X509Certificate[] = [];
-  for (let next = socket.getPeerX509Certificate(); next !== undefined; next = next.issuerCertificate) chain.push(next);
-  return chain;
 }

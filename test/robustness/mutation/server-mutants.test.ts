@@ -45,6 +45,7 @@ const killers: readonly (readonly [mutant: string, file: string, test: string])[
   ["namespaces/open-range-escapes", "sdk/raw-namespace", "raw calls stay inside the namespace"],
   ["namespaces/context-goes-anywhere", "sdk/environment", "a context is used only with its own endpoints"],
   ["discovery/xds-serves-without-access", "server/tools/discovery/xds", "without access to the registry"],
+  ["transport/namesake-hides-revoked-ca", "server/transport/member-chains", "a CRL revokes intermediate CAs"],
   ["pki/renewal-escapes-revocation", "server/pki/revocation", "a renewal is the same credential"],
   ["pki/unconfirmed-renewal-stored", "server/pki/applications", "a client reports a renewal that its predecessor"],
   ["discovery/xds-stale-server-rolls-back", "server/tools/discovery/xds", "a stale server sheds its clients"],

@@ -23,4 +23,11 @@ export const servicesMutants: readonly Mutant[] = [
     line: "return limitOf(this.fraction) * factor;",
     broken: "return limitOf(1) * factor;",
   },
+  {
+    name: "transport/namesake-hides-revoked-ca",
+    description: "An expired certificate of a revoked CA counts as the issuer of a peer's certificate.",
+    file: "server/transport/tls/revocations.ts",
+    line: "if (!issuer.ca || !isValidIssuer(issuer, chain.at(-1)!)) break;",
+    broken: "if (!issuer.ca || !isIssuedBy(chain.at(-1)!, issuer)) break;",
+  },
 ];

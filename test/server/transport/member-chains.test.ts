@@ -83,6 +83,7 @@ test("a CRL revokes intermediate CAs and matches issuers by decoded name, on the
   ];
   const [ofGood, ofRevoked, listed] = [good.issue({}), revoked.issue({}), good.issue({})];
   const expiredNamesake = root.subordinate("revoked", { validUntilMs: Date.now() - 60_000 });
+  const expiredTwin = root.recertify(revoked, { validUntilMs: Date.now() - 60_000 });
   const crlFile = concatenate(pki, "all.crl", [
     root.revoke([revoked.serial, revokedInFile.serial]),
     good.revoke([listed.serial], "pem", distinguishedName([derTag.printableString, Buffer.from("Good")])),
@@ -100,6 +101,16 @@ test("a CRL revokes intermediate CAs and matches issuers by decoded name, on the
   });
   for (const [name, client, expected] of [
     ["a valid intermediate", presenting(ofGood, good), /^accepted$/],
+    [
+      "a valid intermediate after an expired one of its name",
+      presenting(ofGood, root.subordinate("good", { validUntilMs: Date.now() - 60_000 }), good),
+      /^accepted$/,
+    ],
+    [
+      "a revoked intermediate after an expired certificate of its key",
+      presenting(ofRevoked, expiredTwin, revoked),
+      /is revoked/,
+    ],
     ["a revoked intermediate", presenting(ofRevoked, revoked), /is revoked/],
     [
       "a revoked intermediate after an expired one of its name",
@@ -135,6 +146,7 @@ test("a CRL revokes intermediate CAs and matches issuers by decoded name, on the
     assert.equal(await dialTo(presenting(good.issue({ hosts }), good)), "accepted");
     assert.match(await dialTo(presenting(revoked.issue({ hosts }), revoked)), /is revoked/);
     assert.match(await dialTo(presenting(revoked.issue({ hosts }), expiredNamesake, revoked)), /is revoked/);
+    assert.match(await dialTo(presenting(revoked.issue({ hosts }), expiredTwin, revoked)), /is revoked/);
     assert.match(await dialTo(presenting(revokedInFile.issue({ hosts }))), /is revoked/);
   });
 });

@@ -1,5 +1,5 @@
 // A test PKI that writes CAs, certificates and CRLs to a temporary directory.
-import { createPublicKey, generateKeyPairSync, type KeyObject, randomBytes, sign } from "node:crypto";
+import { createPrivateKey, createPublicKey, generateKeyPairSync, type KeyObject, randomBytes, sign } from "node:crypto";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { isIPv4 } from "node:net";
 import { tmpdir } from "node:os";
@@ -25,9 +25,12 @@ export interface CertificateFiles {
 }
 
 export interface Authority extends CertificateFiles {
+  readonly commonName: string;
   issue(options: LeafOptions): CertificateFiles;
   /** Issues an intermediate CA. */
   subordinate(commonName: string, options?: LeafOptions): Authority;
+  /** Issues another certificate for the name and key of a CA. */
+  recertify(authority: Authority, options: LeafOptions): CertificateFiles;
   /** Writes a revocation list of `serials` and returns its file. `issuerName` is another encoding of this CA's name. */
   revoke(serials: readonly Buffer[], format?: "pem" | "der", issuerName?: Buffer): string;
 }
@@ -89,6 +92,11 @@ export class TestPki {
     const own = this.#make(issuer.name, keys, parent ?? issuer, ca, ownOptions);
     return {
       ...own,
+      commonName,
+      recertify: (other, options) => {
+        const otherKeys = { publicKey: createPublicKey(other.keyPem), privateKey: createPrivateKey(other.keyPem) };
+        return this.#make(nameOf(other.commonName), otherKeys, issuer, ca, options);
+      },
       subordinate: (name, options = {}) => this.#authority(name, issuer, options),
       issue: (options) => {
         const hosts = (options.hosts ?? []).map((host) =>
