@@ -57,6 +57,20 @@ export function readQuery(bytes: Buffer, isTcp: boolean, maxUdpPayloadBytes: num
   }
 }
 
+/** The bytes of an OPT record before its options: the root name, type, payload size, flags and length. */
+const optBytes = 11;
+
+/**
+ * Returns the bytes that determine the response: the query without its ID and EDNS options. A cookie, for example, differs
+ * between clients, and `dig` makes a new one for each query.
+ */
+export function cacheKeyOf(bytes: Buffer): string {
+  const at = endOfQuestion(bytes) ?? bytes.length;
+  const optionBytes = bytes.length - at - optBytes;
+  const hasOptions = optionBytes > 0 && bytes.readUIntBE(at, 3) === 41 && bytes.readUInt16BE(at + 9) === optionBytes;
+  return hasOptions ? `${bytes.toString("latin1", 2, at + 9)}\0\0` : bytes.toString("latin1", 2);
+}
+
 /**
  * Returns `undefined` if the question is truncated or uses a compression pointer, which is invalid in the first name of
  * a packet.

@@ -1,6 +1,7 @@
 // Maps a query packet to its response. Most queries are identical except for their ID, so encoded responses are cached,
 // one for each rotation of the records, until the zone's data changes.
 import { isIPv6 } from "node:net";
+import { type ByteString, byteStringFrom } from "../../../lib/byte-string.ts";
 import type { Logger } from "../../../lib/logger.ts";
 import {
   bytesOf,
@@ -11,7 +12,7 @@ import {
   responseCodes,
   writePacket,
 } from "./packet-writer.ts";
-import { readQuery } from "./query-reader.ts";
+import { cacheKeyOf, readQuery } from "./query-reader.ts";
 import { type DnsRecord, isWritable, labelsOf, type Question, type Zone, type ZoneResult } from "./records.ts";
 import type { Upstream } from "./upstream.ts";
 
@@ -40,7 +41,7 @@ const maxCacheBytes = 64 * 1024 * 1024;
 /** Estimated overhead of a cache entry, excluding its key and packets. */
 const cacheEntryOverheadBytes = 1_024;
 /** Estimated overhead of a record or packet object. */
-const objectBytes = 256;
+const objectBytes = 512;
 /**
  * Multiples of the golden ratio, modulo 1, are evenly distributed at any stride, so no query pattern favors particular
  * records.
@@ -70,8 +71,8 @@ interface CachedResponse {
   readonly turnCount: number;
   /** Index of the first record of the first rotation. */
   readonly first: number;
-  /** The encoded rotations, built lazily. */
-  readonly turns: Buffer[];
+  /** The encoded rotations, built lazily. A Buffer would retain the whole slab of Node's pool that it is part of. */
+  readonly turns: ByteString[];
   /** The input for the remaining rotations. Held from the second query until all rotations are built. */
   parts?: PacketParts | undefined;
   next: number;
@@ -93,8 +94,8 @@ export class Responder {
    * and that a TCP connection should be closed.
    */
   respond(packet: Buffer, isTcp: boolean): Buffer | Promise<Buffer | undefined> | undefined {
-    // The key omits the query ID and includes the transport, because TCP responses can be longer.
-    const key = `${isTcp ? "t" : "u"}${packet.toString("latin1", 2)}`;
+    // The key includes the transport, because TCP responses can be longer.
+    const key = `${isTcp ? "t" : "u"}${cacheKeyOf(packet)}`;
     const isSuperseded = this.#options.isSuperseded?.() ?? false;
     const known = isSuperseded ? undefined : this.#cache.get(key);
     const cache = known?.currentVersion() === known?.version ? known : undefined;
@@ -135,8 +136,7 @@ export class Responder {
   #writeTurn(cache: CachedResponse, query: Query, parts: PacketParts): Buffer {
     const written = writePacket(query, parts, cache.first + cache.next);
     if (query.isLimitedByServer && isTruncated(written)) this.#warnOfTruncation(query, parts);
-    // Copy, so that the cache does not retain the writer's spare capacity.
-    cache.turns.push(Buffer.from(written));
+    cache.turns.push(byteStringFrom(written));
     cache.next = (cache.next + 1) % cache.turnCount;
     if (cache.next === 0) cache.parts = undefined;
     this.#countBytes(written.length + objectBytes);
@@ -279,10 +279,9 @@ async function forward(query: Query, isTcp: boolean, upstream: Upstream): Promis
   return answer;
 }
 
-/** Copies a cached response and sets the query's ID. The previous send may still be using its buffer. */
-function numbered(answer: Buffer, packet: Buffer): Buffer {
-  const bytes = Buffer.allocUnsafe(answer.length);
-  answer.copy(bytes);
+/** Copies a cached response and sets the query's ID. */
+function numbered(answer: ByteString, packet: Buffer): Buffer {
+  const bytes = Buffer.from(answer, "latin1");
   bytes[0] = packet[0]!;
   bytes[1] = packet[1]!;
   return bytes;

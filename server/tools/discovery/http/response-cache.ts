@@ -5,7 +5,7 @@ import { unavailable } from "./response.ts";
 
 const maxBytes = 64 * 1024 * 1024;
 /** Estimated memory of a map entry, a string and a Buffer. It far exceeds the size of an empty response. */
-const entryOverheadBytes = 256;
+const entryOverheadBytes = 768;
 
 export class ResponseCache {
   readonly #view: RegistryView;
@@ -29,8 +29,10 @@ export class ResponseCache {
     if (this.#index !== this.#view.index) this.#forget();
     const known = this.#bodies.get(request);
     if (known !== undefined) return known;
-    const body = Buffer.from(make());
-    this.#bytes += body.length + request.length + entryOverheadBytes;
+    const text = make();
+    // `Buffer.from` would retain a whole slab of Node's pool for a short response.
+    const body = Buffer.alloc(Buffer.byteLength(text), text);
+    this.#bytes += body.length + 2 * request.length + entryOverheadBytes;
     if (this.#bytes > maxBytes) this.#forget();
     else this.#bodies.set(request, body);
     return body;
