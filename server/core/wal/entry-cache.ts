@@ -2,6 +2,9 @@
 import { assert } from "../../lib/assert.ts";
 import { type Entry, entrySizeBytes } from "../raft/types.ts";
 
+/** The memory of an entry, including its object and that of its Buffer, which exceed the data of a small write. */
+export const cachedBytesOf = ({ data }: Entry): number => data.length + 192;
+
 export class EntryCache {
   readonly #maxBytes: number;
   #entries: Entry[] = [];
@@ -20,9 +23,9 @@ export class EntryCache {
     if (entry.index < this.#firstIndex) this.reset(entry.index);
     const position = this.#head + entry.index - this.#firstIndex;
     assert(position <= this.#entries.length, () => `entry ${entry.index} leaves a gap in the cache`);
-    while (this.#entries.length > position) this.#bytes -= entrySizeBytes(this.#entries.pop() as Entry);
+    while (this.#entries.length > position) this.#bytes -= cachedBytesOf(this.#entries.pop() as Entry);
     this.#entries.push(entry);
-    this.#bytes += entrySizeBytes(entry);
+    this.#bytes += cachedBytesOf(entry);
     this.#trim();
   }
 
@@ -38,7 +41,7 @@ export class EntryCache {
   }
 
   #dropFirst(): void {
-    this.#bytes -= entrySizeBytes(this.#entries[this.#head] as Entry);
+    this.#bytes -= cachedBytesOf(this.#entries[this.#head] as Entry);
     // Release the entry now, because the array is shrunk only when half of it is unused.
     this.#entries[this.#head] = undefined as unknown as Entry;
     this.#head++;

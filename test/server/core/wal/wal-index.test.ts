@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { type Entry, entrySizeBytes } from "../../../../server/core/raft/types.ts";
-import { EntryCache } from "../../../../server/core/wal/entry-cache.ts";
+import { cachedBytesOf, EntryCache } from "../../../../server/core/wal/entry-cache.ts";
 import { WalIndex } from "../../../../server/core/wal/wal-index.ts";
 import { createRandom } from "../../../../server/lib/random.ts";
 import { seedFromEnvironment } from "../../../support/seed.ts";
@@ -100,7 +100,7 @@ test("the entry cache holds the newest entries within its size limit", (t) => {
         entries.push(entry);
         cache.add(entry);
         next = entry.index + 1;
-        while (entries.length > 1 && sizeOf(entries) > maxBytes) entries.shift();
+        while (entries.length > 1 && sizeOf(entries, cachedBytesOf) > maxBytes) entries.shift();
       }
       const first = entries[0]?.index ?? next;
       for (let at = first - 2; at <= next; at++)
@@ -116,6 +116,6 @@ test("the entry cache holds the newest entries within its size limit", (t) => {
   }
 });
 
-function sizeOf(entries: readonly Entry[]): number {
-  return entries.reduce((sum, entry) => sum + entrySizeBytes(entry), 0);
+function sizeOf(entries: readonly Entry[], bytesOf: (entry: Entry) => number = entrySizeBytes): number {
+  return entries.reduce((sum, entry) => sum + bytesOf(entry), 0);
 }
