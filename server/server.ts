@@ -56,8 +56,8 @@ import type { Membership } from "./member/membership.ts";
 import { MemberMemory, minSharedConnections } from "./member/memory.ts";
 import { describeDisks, describeMember, describeMemory, describeMoves } from "./member/metrics.ts";
 import { rejoinIfMoved } from "./member/new-address.ts";
-import { startWithRepairs } from "./member/restart.ts";
 import { describeOutdatedContexts } from "./member/outdated-contexts.ts";
+import { startWithRepairs } from "./member/restart.ts";
 import { RevocationGuard } from "./member/revocation-guard.ts";
 import {
   adoptPeerUrls,

@@ -3,7 +3,7 @@
 import { join } from "node:path";
 import { isCorruption } from "../core/replica/maintenance/corruption-handler.ts";
 import { replacementAdvice, StartError } from "../datadir/identity.ts";
-import { isQuarantined, quarantinePathOf, quarantineCorrupt, readCorruption } from "../datadir/quarantine.ts";
+import { isQuarantined, quarantineCorrupt, quarantinePathOf, readCorruption } from "../datadir/quarantine.ts";
 import { type DataDirs, setAside, setAsideName } from "../datadir/set-aside.ts";
 import { Joiner, type JoinerOptions } from "./join.ts";
 import { localRejoinFile, readRejoinFile } from "./rejoin-file.ts";

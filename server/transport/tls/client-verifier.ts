@@ -53,7 +53,10 @@ export function verifyClient(socket: TLSSocket, rules: ClientRules): ClientVerif
     if (fault === undefined) return { kind: "accepted", certificate, chain };
     const rejection = { ...certificateRejection(fault), user: certificate.commonName.slice(0, maxLoggedNameLength) };
     // Node.js reports only the last error, so a forged certificate can have this code too.
-    const isExpired = fault.kind === "untrusted" && fault.code === "CERT_HAS_EXPIRED" && rules.authorities().some((authority) => isIssuedBy(leaf, authority));
+    const isExpired =
+      fault.kind === "untrusted" &&
+      fault.code === "CERT_HAS_EXPIRED" &&
+      rules.authorities().some((authority) => isIssuedBy(leaf, authority));
     return { kind: "rejected", rejection, expired: isExpired ? leaf : undefined };
   } catch (error) {
     return rejected({ kind: "unreadable", message: error instanceof Error ? error.message : String(error) });
