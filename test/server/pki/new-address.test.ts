@@ -1,10 +1,13 @@
 // Members with managed certificates restart at other peer URLs.
 import assert from "node:assert/strict";
-import { existsSync, readdirSync, rmSync } from "node:fs";
+import { existsSync, readdirSync, readFileSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
+import { localRejoinFile, readRejoinFile } from "../../../server/bootstrap/rejoin-file.ts";
 import { credentialSetting } from "../../../server/core/replica/membership/records.ts";
 import { systemDisk } from "../../../server/lib/system/system-disk.ts";
+import { sendNewMemberRequest } from "../../../server/peers/join-exchange.ts";
+import { caFileOf, leafFileOf } from "../../../server/pki/pki-paths.ts";
 import { freePorts } from "../../support/free-ports.ts";
 import { waitFor } from "../../support/wait.ts";
 import { asRoot, ManagedCluster, type Node, untilVoter } from "./managed-cluster.ts";
@@ -103,4 +106,22 @@ test("a member keeps its data and its ID while it cannot be replaced", async (t)
   setUrls(third, peerUrl, await newUrl());
   await Promise.all([cluster.start(second), cluster.start(third)]);
   assert.equal(third.member!.memberId, memberId);
+});
+
+test("the credential of one member does not request the repair of another", async () => {
+  await using cluster = new ManagedCluster();
+  const [founder, second, third] = (await startThree(cluster)).nodes;
+  const { memberId, clusterId } = third.member!;
+  await cluster.stop(third);
+  const { credential } = readRejoinFile(localRejoinFile(systemDisk, join(second.dataDir, "member")))!;
+  const own = readFileSync(leafFileOf(second.pki.path, "peer"));
+  const tls = async () => ({ ca: readFileSync(caFileOf(second.pki.path, "peer")), cert: own, key: own });
+  const sender = { memberId, clusterId, peerUrls: [third.peerUrl], credential, token: undefined };
+  const request = { kind: "repair", ...sender, maxFeatureVersion: 100, freeBytes: 2 ** 40 } as const;
+  const response = await sendNewMemberRequest(founder.peerUrl, request, {
+    tls,
+    clock: cluster.clock,
+    timeoutMs: 30_000,
+  });
+  assert.match("reason" in response ? response.reason : response.kind, /rejoin credential was revoked/);
 });

@@ -174,7 +174,9 @@ export class JoinHandler {
     const { credential, peerUrls } = request;
     if (credential === undefined) return undefined;
     const digest = credentialDigest(credential, peerUrls);
-    if (this.#movedMember(request) !== undefined) return digest;
+    const moved = this.#movedMember(request);
+    // A repair identifies its member by the peer URLs, which could be those of any other member.
+    if (moved !== undefined && (request.kind === "join" || request.memberId === moved.id)) return digest;
     const { members } = this.#options.replica.machine;
     return this.#holdersOf(digest).some((id) => !members.wasRemoved(id)) ? digest : undefined;
   }
