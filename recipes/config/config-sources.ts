@@ -120,6 +120,12 @@ export type SourceImplementation = StaticConfigSource | LiveConfigSource;
 export const asConfigSource = (source: SourceImplementation): ConfigSource =>
   source as SourceImplementation & ConfigSource;
 
+/** Returns a source that waits for a leader, for a caller that has values of an unknown revision. */
+export function withoutSurvivor(source: ConfigSource): ConfigSource {
+  const { readSurvivor: _, ...rest } = source as ConfigSource & LiveConfigSource;
+  return rest;
+}
+
 /** Announces a newer state. It replaces an earlier update that has not been read. */
 export interface SourceUpdate {
   /** Returns the state of each source that the feed serves. It does not wait for the network. */

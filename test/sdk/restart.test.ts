@@ -2,7 +2,7 @@
 // Where it cannot, doctor names it.
 import assert from "node:assert/strict";
 import { createPublicKey } from "node:crypto";
-import fs, { cpSync, readFileSync, writeFileSync } from "node:fs";
+import fs, { cpSync, existsSync, readFileSync, writeFileSync } from "node:fs";
 import { syncBuiltinESMExports } from "node:module";
 import { join } from "node:path";
 import { mock, test } from "node:test";
@@ -16,6 +16,8 @@ import { asRoot, ManagedCluster, metricOf, mustRunCli, type Node } from "../serv
 import { ask, startDns } from "../server/tools/discovery/dns-support.ts";
 import { TestPki } from "../server/transport/support/certificates.ts";
 import { startLocalMember } from "../support/local-member.ts";
+import { quorateProgram } from "../support/paths.ts";
+import { launch } from "../support/process.ts";
 import { TcpProxy } from "../support/tcp-proxy.ts";
 import { tempDir } from "../support/temp-dir.ts";
 import { waitFor } from "../support/wait.ts";
@@ -46,6 +48,23 @@ async function namedByDoctor(node: Node, code: string): Promise<string[]> {
   const { stdout } = await runInProcess([`--pki-dir=${node.pki.path}`, "doctor", "-w", "json"]);
   const findings: Finding[] = JSON.parse(stdout.toString());
   return findings.flatMap((one) => (one.code === code ? JSON.parse(String(one.values["user"])) : [])).sort();
+}
+
+/** Starts two members, and returns the context file of a user with every permission. */
+async function startPair(cluster: ManagedCluster) {
+  const { founder, token } = await cluster.init();
+  const second = await cluster.join(founder, token);
+  const path = await createApp(cluster, founder, "shop");
+  await asRoot(founder, "user", "grant-role", "shop", "root");
+  return { founder, second, path };
+}
+
+function untilLeaderless(path: string): Promise<void> {
+  const isLeaderless = async (): Promise<boolean> => {
+    await using probe = await start(path);
+    return probe.leaderProblem !== undefined;
+  };
+  return waitFor("there is no leader", isLeaderless, 60_000, 500);
 }
 
 test("an application restarts after its members were replaced, or doctor names its file", async () => {
@@ -100,10 +119,7 @@ test("saved fallbacks are used only for their cluster and their endpoints", asyn
 
 test("without a quorum, the newer of a survivor and a cache is used", async () => {
   await using cluster = new ManagedCluster();
-  const { founder, token } = await cluster.init();
-  const second = await cluster.join(founder, token);
-  const path = await createApp(cluster, founder, "shop");
-  await asRoot(founder, "user", "grant-role", "shop", "root");
+  const { founder, second, path } = await startPair(cluster);
   const load = async (name: string) => {
     await using client = await start(path, { lazy: true });
     const sources = [clusterSource(client, { prefix: "config/" })];
@@ -127,15 +143,7 @@ test("without a quorum, the newer of a survivor and a cache is used", async () =
     writeFileSync(file, readFileSync(file, "utf8").replace(/"revision": "\d+"/, '"revision": "1000"'));
   await write(2);
   await cluster.stop(second);
-  await waitFor(
-    "there is no leader",
-    async () => {
-      await using probe = await start(path);
-      return probe.leaderProblem !== undefined;
-    },
-    60_000,
-    500,
-  );
+  await untilLeaderless(path);
 
   const before = readFileSync(join(cluster.dir, "older/services%2Fweb.json"), "utf8");
   const fromSurvivor = ["survivor", { a: 2 }, false, "10.0.0.2"];
@@ -156,6 +164,28 @@ test("without a quorum, the newer of a survivor and a cache is used", async () =
   assert.equal((await get("/routable")).status, 200);
   await cluster.start(second);
   await waitFor("the server is ready", async () => (await get("/ready")).ok && (await get(health)).ok, 60_000, 100);
+});
+
+test("a survivor's values create a rendered file, but replace none", async () => {
+  await using cluster = new ManagedCluster();
+  const { founder, second, path } = await startPair(cluster);
+  await asRoot(founder, "put", "config/a", "old");
+  await cluster.stop(second);
+  await untilLeaderless(path);
+  const [template, existing, missing] = ["template", "existing", "missing"].map((name) => join(cluster.dir, name));
+  writeFileSync(template!, "{{a}}");
+  writeFileSync(existing!, "new");
+  const render = (output: string) => {
+    const flags = ["--source=prefix", "--watch", `--template=${template}`, `--output=${output}`];
+    return launch(process.execPath, [quorateProgram, `--context=${path}`, "config", "render", "config/", ...flags]);
+  };
+  await using keeping = render(existing!);
+  await using _creating = render(missing!);
+  await waitFor("the missing file is rendered", () => existsSync(missing!), 60_000);
+  await waitFor("the other command has decided", () => /waiting for the cluster|updated/.test(keeping.stderr), 60_000);
+  assert.equal(readFileSync(existing!, "utf8"), "new");
+  await cluster.start(second);
+  await waitFor("the cluster's values are rendered", () => readFileSync(existing!, "utf8") === "old", 60_000);
 });
 
 test("doctor and the log name the user of a long-expired certificate, and doctor no forger", async () => {

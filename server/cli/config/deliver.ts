@@ -1,4 +1,5 @@
 // `config render|exec`: delivers a configuration to a program that does not use the SDK, as a file or as variables.
+import { existsSync } from "node:fs";
 import { isDeepStrictEqual } from "node:util";
 import {
   type Config,
@@ -9,7 +10,7 @@ import {
   type HealthCheck,
   releaseSource,
 } from "../../../recipes/index.ts";
-import { decodeText, loadConfigWithBackoff } from "../../../recipes/internal.ts";
+import { decodeText, loadConfigWithBackoff, withoutSurvivor } from "../../../recipes/internal.ts";
 import type { Client, Logger, StandardSchema } from "../../../sdk/index.ts";
 import type { Command } from "../client/command.ts";
 import { flag } from "../client/command-description.ts";
@@ -46,6 +47,8 @@ interface Delivery {
   /** Read before signals are handled: the read is synchronous, and `--encryption-keys-file` may be a pipe that blocks. */
   readonly encryptionKeys: readonly string[];
   readonly cacheFile?: string;
+  /** Whether the program has values already. They may be newer than those of a member without a leader. */
+  readonly hasValues?: boolean;
   readonly signal: AbortSignal;
   /** Puts the values into effect, or throws to reject them. The error's message must not contain values. */
   apply(values: ConfigTree): Promise<void>;
@@ -96,7 +99,7 @@ async function subscribe(
   const backoff = { initialMs: 20_000, maxMs: 3_600_000 };
   const config = await loadConfigWithBackoff(backoff, {
     schema: nonEmpty,
-    sources: [createSource(client)],
+    sources: [delivery.hasValues ? withoutSurvivor(createSource(client)) : createSource(client)],
     apply: (values) =>
       delivery.apply(values as ConfigTree).catch((error: unknown) => {
         failure = error;
@@ -185,6 +188,7 @@ const render = configCommand({
     };
     const delivery = {
       watchFlag: "watch",
+      hasValues: existsSync(path),
       check: readCheck(context),
       encryptionKeys,
       signal: stop.signal,
