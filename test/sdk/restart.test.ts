@@ -20,7 +20,7 @@ import { quorateProgram } from "../support/paths.ts";
 import { launch } from "../support/process.ts";
 import { TcpProxy } from "../support/tcp-proxy.ts";
 import { tempDir } from "../support/temp-dir.ts";
-import { waitFor } from "../support/wait.ts";
+import { sleep, waitFor } from "../support/wait.ts";
 
 // The tests may run as root, and in a container.
 const { access } = fs.promises;
@@ -186,6 +186,31 @@ test("a survivor's values create a rendered file, but replace none", async () =>
   assert.equal(readFileSync(existing!, "utf8"), "new");
   await cluster.start(second);
   await waitFor("the cluster's values are rendered", () => readFileSync(existing!, "utf8") === "old", 60_000);
+});
+
+test("a registry server with a survivor's list is routable only if no other server has a confirmed list", async () => {
+  await using cluster = new ManagedCluster();
+  const { second, path } = await startPair(cluster);
+  await using earlyClient = await start(path);
+  const early = await startDns(earlyClient, { serverUrls: [], staleAfterMs: 500 });
+  let stopping: PromiseLike<void> | undefined;
+  const stopEarly = () => (stopping ??= early[Symbol.asyncDispose]());
+  await using _early = { [Symbol.asyncDispose]: stopEarly };
+  await early.view.ready;
+  await cluster.stop(second);
+  await untilLeaderless(path);
+  await using client = await start(path, { lazy: true });
+  await using late = await startDns(client, { serverUrls: [`http://127.0.0.1:${early.httpPort}`] });
+  const isRoutable = async ({ httpPort } = late) => (await fetch(`http://127.0.0.1:${httpPort}/routable`)).ok;
+  await late.view.ready;
+  // Even one success would let a rolling update stop the server that responds to every protocol.
+  for (let count = 0; count < 30; count++) {
+    assert.deepEqual([await isRoutable(early), await isRoutable(late)], [true, false]);
+    await sleep(100);
+  }
+  assert.equal((await ask(late.port, "web.service.quorate", "A")).rcode, "NXDOMAIN");
+  await stopEarly();
+  await waitFor("the only server is routable", () => isRoutable(late), 30_000, 100);
 });
 
 test("doctor and the log name the user of a long-expired certificate, and doctor no forger", async () => {

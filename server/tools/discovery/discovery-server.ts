@@ -87,7 +87,8 @@ export class DiscoveryServer {
     const { client, prefix, datacenter, checker, dns, xds, http, metrics, clock, logger } = options;
     const server = new DiscoveryServer(options);
     const isSuperseded = (): boolean => server.#others.isSuperseded;
-    const shared = { view: server.view, isSuperseded, datacenter, metrics, clock, logger };
+    const isLastResort = (): boolean => server.#others.isLastResort;
+    const shared = { view: server.view, isSuperseded, isLastResort, datacenter, metrics, clock, logger };
     try {
       if (checker !== undefined) server.#own(new CheckerRunner(client, { settings: checker, prefix, clock, logger }));
       if (dns !== undefined) server.dnsPort = server.#own(await server.#startDns(dns, isSuperseded)).port;

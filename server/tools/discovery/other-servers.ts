@@ -35,6 +35,7 @@ export class OtherServers {
   #polling: AbortController | undefined;
   /** `undefined` while the view is current, and until the first poll has ended. */
   #hasCurrent: boolean | undefined;
+  #foundNoList = false;
 
   constructor(options: OtherServersOptions) {
     this.#options = options;
@@ -42,6 +43,7 @@ export class OtherServers {
     this.#unsubscribe = options.view.onStaleChange((isStale) => {
       this.#polling?.abort();
       this.#hasCurrent = undefined;
+      this.#foundNoList = false;
       if (!isStale || options.urls.length === 0) return;
       this.#polling = new AbortController();
       void this.#poll(this.#polling.signal);
@@ -51,6 +53,11 @@ export class OtherServers {
   /** Whether this server is stale and another one is current. */
   get isSuperseded(): boolean {
     return this.#hasCurrent === true;
+  }
+
+  /** Whether no server is known to have a list that the cluster once confirmed. False until the first poll has ended. */
+  get isLastResort(): boolean {
+    return this.#foundNoList || this.#options.urls.length === 0;
   }
 
   close(): void {
@@ -70,6 +77,7 @@ export class OtherServers {
       const states = await Promise.all(targets.map(({ url, address }) => stateOf(url, address, clock)));
       if (signal.aborted) return;
       const details = targets.map(({ url, address }, index) => `${url.host} at ${address}: ${states[index]}`);
+      this.#foundNoList = !states.some((state) => ["current", "behind", "stale"].includes(state));
       this.#conclude(states.includes("current"), [...details, ...this.#lookupErrors.values()]);
       await sleep(clock, pollIntervalMs, signal);
     }
@@ -106,7 +114,7 @@ async function stateOf(url: URL, address: string, clock: Clock): Promise<string>
   const state = new Promise<string>((resolve) => {
     request.on("error", (error) => resolve(error.message));
     request.on("response", ({ statusCode, headers }) => {
-      if (statusCode !== 200) return resolve(`status ${statusCode}`);
+      if (statusCode !== 200) return resolve(ageHeader in headers ? "stale" : `status ${statusCode}`);
       // When the cluster fails, the servers become stale at different times. One that is about to is still ready.
       resolve(headers[ageHeader] === "0" ? "current" : "behind");
     });

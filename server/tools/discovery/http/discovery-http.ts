@@ -45,6 +45,8 @@ export interface DiscoveryHttpOptions extends HttpOptions {
   readonly view: RegistryView;
   /** Whether the view is stale and another server is current. Default: never. */
   readonly isSuperseded?: () => boolean;
+  /** Whether no other server has a confirmed list. Default: always. */
+  readonly isLastResort?: () => boolean;
   /** The datacenter name reported to Consul clients. */
   readonly datacenter: string;
   readonly metrics: MetricsPage;
@@ -98,11 +100,11 @@ export class DiscoveryHttp {
       random: createRandom(randomInt(2 ** 32)),
     });
     const url = (): string => `${tls === undefined ? "http" : "https"}://localhost:${this.port}`;
-    const { isSuperseded = () => false } = options;
+    const { isSuperseded = () => false, isLastResort = () => true } = options;
     this.#routes = [
       ...this.#consul.routes,
       ...prometheusRoutes(view, recent),
-      ...pageRoutes({ view, isSuperseded, recent, metrics, url }),
+      ...pageRoutes({ view, isSuperseded, isLastResort, recent, metrics, url }),
     ];
     const settings = {
       maxHeaderSize: maxHeaderBytes,

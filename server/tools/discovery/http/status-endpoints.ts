@@ -17,13 +17,14 @@ export interface MetricsPage extends Metrics {
 export interface PagesOptions {
   readonly view: RegistryView;
   readonly isSuperseded: () => boolean;
+  readonly isLastResort: () => boolean;
   readonly recent: ResponseCache;
   readonly metrics: MetricsPage;
   /** Base URL for the examples if the request has no valid Host header, such as `http://127.0.0.1:8500`. */
   readonly url: () => string;
 }
 
-export function pageRoutes({ view, isSuperseded, recent, metrics, url }: PagesOptions): readonly Route[] {
+export function pageRoutes({ view, isSuperseded, isLastResort, recent, metrics, url }: PagesOptions): readonly Route[] {
   return [
     { path: "/", handle: (request) => text(contents(view, baseOf(request, url()))) },
     { path: "/health", handle: () => text("ok\n") },
@@ -32,16 +33,16 @@ export function pageRoutes({ view, isSuperseded, recent, metrics, url }: PagesOp
       handle: () => {
         recent.assertReady();
         const ageMs = Math.ceil(view.staleForMs());
-        if (!view.isStale) return { ...text("ready\n"), headers: { [ageHeader]: String(ageMs) } };
-        const ageSeconds = Math.round(ageMs / 1000);
-        return text(`stale: the cluster has been unavailable for ${ageSeconds} s; serving the last list\n`, 503);
+        const stale = `stale: the cluster has been unavailable for ${Math.round(ageMs / 1000)} s; serving the last list\n`;
+        return { ...(view.isStale ? text(stale, 503) : text("ready\n")), headers: { [ageHeader]: String(ageMs) } };
       },
     },
     {
       // Unlike /ready, this passes while all servers are stale, so a load balancer needs no fallback.
       path: "/routable",
       handle: () => {
-        recent.assertReady({ allowsSurvivor: true });
+        // A survivor's list serves only some protocols, so it must not take the traffic of a server with a confirmed one.
+        recent.assertReady({ allowsSurvivor: isLastResort() });
         return isSuperseded() ? text("stale: another registry server is current\n", 503) : text("routable\n");
       },
     },
