@@ -1,6 +1,10 @@
 // One member fails while a client reads at a steady rate. No read fails, however many are in flight.
 import assert from "node:assert/strict";
-import type { ClientOptions } from "../../sdk/index.ts";
+import { once } from "node:events";
+import { createServer } from "node:http2";
+import type { AddressInfo } from "node:net";
+import { test } from "node:test";
+import { type ClientOptions, connect } from "../../sdk/index.ts";
 import type { Route } from "../robustness/sim/recipes/client-network.ts";
 import { leaderOf } from "../robustness/sim/world.ts";
 import { type Simulation, simulate } from "../support/simulation.ts";
@@ -70,3 +74,27 @@ for (const [topology, create] of Object.entries(topologies)) {
     });
   }
 }
+
+test("retries on an overloaded etcd member stay within the budget, although some reads succeed", async (t) => {
+  let reads = 0;
+  const server = createServer().on("stream", async (stream, { ":path": path }) => {
+    const headers = { ":status": 200, "content-type": "application/grpc" };
+    const fail = (status: number, message: string): void =>
+      stream.respond({ ...headers, "grpc-status": status, "grpc-message": message }, { endStream: true });
+    stream.resume();
+    if (path !== "/etcdserverpb.KV/Range") return fail(12, "unimplemented");
+    if (reads++ % 10 !== 0) return sleep(100).then(() => fail(14, "etcdserver: request timed out"));
+    stream.respond(headers, { waitForTrailers: true });
+    stream.on("wantTrailers", () => stream.sendTrailers({ "grpc-status": 0 })).end(Buffer.alloc(5));
+  });
+  t.after(() => server.close());
+  await once(server.listen(0, "127.0.0.1"), "listening");
+  await using client = await connect(`http://127.0.0.1:${(server.address() as AddressInfo).port}`);
+  const calls: Promise<unknown>[] = [];
+  for (let count = 0; count < 200; count++) {
+    calls.push(client.kv.get("key").catch(() => undefined));
+    await sleep(2);
+  }
+  await Promise.all(calls);
+  assert(reads < 240, `${reads} requests for 200 reads`);
+});
