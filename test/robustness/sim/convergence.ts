@@ -107,7 +107,8 @@ export class Convergence {
     this.#commit = commit;
     // As in etcd, the CORRUPT alarm rejects expiries.
     const isBlocked = machine?.alarms.isRaised("corrupt") === true;
-    if (id !== this.#leader || isStuck || isBlocked) this.#stableSince = id === undefined ? undefined : this.#world.scheduler.nowMs;
+    if (id !== this.#leader || isStuck || isBlocked)
+      this.#stableSince = id === undefined ? undefined : this.#world.scheduler.nowMs;
     this.#leader = id;
   }
 
