@@ -1,7 +1,7 @@
 // Connects pki/managed-pki.ts to a member: its configuration, data directory and rejoin file.
 import { join } from "node:path";
 import { mayHaveFormerPeers, redialCycleMs } from "../bootstrap/former-cluster.ts";
-import { findRejoinRecord } from "../bootstrap/rejoin-file.ts";
+import { findRejoinRecord, readRejoinFile } from "../bootstrap/rejoin-file.ts";
 import { MemberTable } from "../core/state/cluster/member-table.ts";
 import { BufferedBackend } from "../core/storage/buffered-backend.ts";
 import { type Identity, type InitialPeer, loadIdentity, replacementAdvice, StartError } from "../datadir/identity.ts";
@@ -36,7 +36,11 @@ export async function openManagedPki(context: MemberContext, memberDir: string):
     checksPeerAddresses: config.verifyPeerAddresses,
     electionTimeoutMs: config.electionTimeoutMs,
     formerPeersWaitMs: mayHaveFormerPeers(config) ? redialCycleMs(config.electionTimeoutMs) : undefined,
-    readRejoinRecord: () => findRejoinRecord(env.disk, memberDir, rejoinFileOf(env, config)),
+    readRejoinRecord: () => {
+      // The copy in an old data directory does not show that the member has rejoined with another.
+      const file = rejoinFileOf(env, config);
+      return (file && readRejoinFile(file)) ?? findRejoinRecord(env.disk, memberDir, undefined);
+    },
     replacementAdvice,
     clock: env.clock,
     logger: logger.child("pki/managed-pki"),

@@ -1,7 +1,7 @@
 // Checks that the regular tests kill the mutants of storage, corruption detection and enrollment.
 import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
-import { copyFileSync } from "node:fs";
+import { copyFileSync, mkdirSync } from "node:fs";
 import { test } from "node:test";
 import { isLongRun } from "../../support/iterations.ts";
 import { mutateEach } from "./mutate.ts";
@@ -74,6 +74,7 @@ for (const [mutant, file, name] of killers) {
   test(`${mutant} is killed`, () => {
     const path = `test/${file}.test.js`;
     const mutated = new URL(path, builds.get(mutant));
+    mkdirSync(new URL(".", mutated), { recursive: true });
     copyFileSync(new URL(`../../../${path}`, import.meta.url), mutated);
     const { status, stdout } = spawnSync(
       process.execPath,

@@ -112,13 +112,14 @@ export function registryCases(t: TestContext, server: RegistryServer, admin: Cli
       run: (id) => expectStatus(403, `${url}/v1/kv/k`, as(`admin:${id}`), { localAddress: addressOf(id) }),
     },
     {
-      name: "Consul registration of a new service, removed",
+      // New service names, which fill two bounded tables, have their own case.
+      name: "Consul registration of a new instance, removed",
       count: 100,
       concurrency: 25,
       run: async (id) => {
         await put(
           "service/register",
-          JSON.stringify({ Name: `c${id}`, Address: "10.0.1.1", Port: 80, Check: { TTL: "1m" } }),
+          JSON.stringify({ ID: `c${id}`, Name: "web", Address: "10.0.1.1", Port: 80, Check: { TTL: "1m" } }),
         );
         await put(`service/deregister/c${id}`);
       },

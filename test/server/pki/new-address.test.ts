@@ -42,7 +42,7 @@ async function startThree(cluster: ManagedCluster) {
 }
 
 const oldDataIn = (dir: string): string[] =>
-  readdirSync(dir).filter((name) => ["previous", "setting-aside"].includes(name));
+  readdirSync(dir).filter((name) => ["previous", "quorate-previous-wal", "setting-aside"].includes(name));
 
 test("each member rejoins at a new address under a new ID, with or without its data", async () => {
   await using cluster = new ManagedCluster();
@@ -85,8 +85,10 @@ test("a member keeps its data and its ID while it cannot be replaced", async (t)
     const stop = new AbortController();
     const starting = assert.rejects(cluster.start(third, stop.signal), { name: "AbortError" });
     const isLogged = (line: string) => line.includes("waiting to rejoin") && reason.test(line);
-    await waitFor(`${reason} is logged`, () => cluster.log.some(isLogged)).finally(() => stop.abort());
+    const isDecided = (line: string) => isLogged(line) || line.includes("rejoining under a new ID");
+    await waitFor(`${reason} is logged`, () => cluster.log.some(isDecided)).finally(() => stop.abort());
     await starting;
+    assert(cluster.log.some(isLogged), cluster.log.find(isDecided));
     assert(existsSync(join(third.dataDir, "member", "identity.json")));
     assert.deepEqual(oldDataIn(join(third.dataDir, "member")), []);
   };

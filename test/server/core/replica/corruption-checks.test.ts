@@ -144,7 +144,7 @@ for (const role of ["leader", "follower"] as const) {
     setBuilds(world, ["a", "a", "a"]);
     victim.core.backend.remove("current", "k1");
     await world.value(leader.put("k1", "again"));
-    await world.until(() => victim.failures.length > 0, 1500);
+    await world.clock.advance(1500);
     assert(victim.failures[0] instanceof CorruptStoreError);
     await world.value(victim.close());
     await world.until(() => world.leader !== undefined);
