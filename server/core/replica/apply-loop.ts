@@ -33,6 +33,8 @@ export interface ApplyLoopOptions {
   readonly onEvents: (batch: AppliedBatch) => void;
   /** Called with the outcome of each applied command. */
   readonly onOutcome: (outcome: ApplyOutcome) => void;
+  /** Called when the state machine rejects a lease expiry that the leader of `term` proposed. */
+  readonly onExpiryRejected: (id: bigint, term: number) => void;
   /** Applies a configuration change to both Raft and the state machine. */
   readonly applyConfChange: (entry: Entry) => { readonly id: ProposalId; readonly outcome: ApplyOutcome };
   /** Called for every applied entry, whichever member proposed it. */
@@ -301,6 +303,10 @@ export class ApplyLoop {
     if (outcome.events !== undefined) {
       if (this.#isDelivered) this.#options.onEvents(outcome.events);
       else this.#pendingEvents.push({ batch: outcome.events });
+    }
+    if (kind === "lease-revoke" && outcome.result.kind === "rejected") {
+      const { command } = decodeEnvelope(entry.data);
+      if (command.kind === kind && command.expiry) this.#options.onExpiryRejected(command.id, command.expiry.term);
     }
     this.#options.onOutcome(outcome);
     this.#options.onEntry(entry, id);

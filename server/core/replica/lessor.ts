@@ -185,6 +185,11 @@ export class Lessor {
     }
   }
 
+  /** Allows another attempt, even if the proposal has timed out. The CORRUPT alarm rejects expiries until it is disarmed. */
+  onExpiryRejected(id: bigint, term: number): void {
+    if (this.#leaderTerm === term) this.#revoking.delete(id);
+  }
+
   /** Whether this member is responsible for renewing and expiring leases. */
   get isPrimary(): boolean {
     return this.#leaderTerm !== undefined;

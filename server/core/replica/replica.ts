@@ -317,6 +317,7 @@ export class Replica {
       applyConfChange: (entry) => this.#membership.apply(entry),
       onEvents,
       onOutcome: (outcome) => this.#onOutcome(outcome),
+      onExpiryRejected: (id, term) => this.lessor.onExpiryRejected(id, term),
       onEntry: (entry, id) => this.#route.onEntry(entry, id),
       onApplied: (index) => this.#onApplied(index),
       onFailed: (error) => this.fail(error),

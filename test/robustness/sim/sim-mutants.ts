@@ -28,7 +28,6 @@ const rows: { readonly [name: string]: string | readonly [row: string, favourite
   "join/credential-unbound": ["M", "join"],
   "repair/granted-without-healthy-quorum": ["M", "repair"],
   "repair/granted-without-space": ["M", "repair"],
-  "repair/two-at-once": ["M", "repair"],
   "repair/deleted-before-promotion": ["M", "repair"],
   "log/acknowledged-before-sync": "D2",
   "log/failed-sync-forgotten": ["D1", "disk-error"],

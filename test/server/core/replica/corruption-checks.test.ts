@@ -227,3 +227,20 @@ test("a leader sends no snapshot with a corrupt row, and finds the rows of long 
     await world.close();
   }
 });
+
+test("a lease expires after the alarm, although its first expiry timed out and was then rejected", async () => {
+  const world = await World.start(1);
+  const [member] = world.members as [WorldMember];
+  const { replica } = member;
+  const alarm = { memberId: 0n, type: "corrupt" } as const;
+  await world.value(replica.proposeInternal({ kind: "lease-grant", id: 7n, ttlSeconds: 2 }, ""));
+  await world.value(replica.proposeInternal({ kind: "alarm", alarm, isRaised: true }, ""));
+  member.stallDisk();
+  await world.clock.advance(15_000);
+  member.resumeDisk();
+  await world.clock.advance(100);
+  await world.value(replica.maintenance.disarmCorruptAlarm(0n));
+  await world.clock.advance(10_000);
+  assert.equal(replica.machine.leases.size, 0);
+  await world.close();
+});
