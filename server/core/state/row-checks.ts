@@ -24,40 +24,42 @@ export const supersededAt = (key: ByteString): number => uint48FromByteString(ke
  * @throws CorruptRecordError
  */
 export function checkRow(reader: Pick<TableReader, "get">, table: TableName, key: ByteString, row: RowSpan): void {
-  const prefix = hasPrefixId(table) ? expandPrefix(reader, uint48FromByteString(key, 0)) : "";
-  checkRowAfter(crc32OfByteString(prefix), table, key, row);
+  const prefixChecksum = hasPrefixId(table) ? crc32OfByteString(expandPrefix(reader, uint48FromByteString(key, 0))) : 0;
+  checkRowAfter(prefixChecksum, table, key, row);
 }
 
 const hasPrefixId = (table: TableName): boolean => table === "longCurrent" || table === "longHistory";
 
+const bytesOfRow = ({ bytes, at, length }: RowSpan): Uint8Array => bytes.subarray(at, at + length);
+
 /** @param prefixChecksum The CRC-32 of the bytes that the key's prefix ID stands for. */
 function checkRowAfter(prefixChecksum: number, table: TableName, key: ByteString, row: RowSpan): unknown {
-  const start = hasPrefixId(table) ? numberBytes : 0;
-  const value = (): Uint8Array => row.bytes.subarray(row.at, row.at + row.length);
   switch (table) {
     case "current":
+      return checkVersionRow(key, row, 0);
     case "longCurrent":
-      return checkVersionRow(key.slice(start), row, 0, prefixChecksum);
+      return checkVersionRow(key.slice(numberBytes), row, 0, prefixChecksum);
     case "history":
+      return checkVersionRow(unescapeKey(key, 0), row, supersededAt(key));
     case "longHistory":
-      return checkVersionRow(unescapeKey(key, start), row, supersededAt(key), prefixChecksum);
+      return checkVersionRow(unescapeKey(key, numberBytes), row, supersededAt(key), prefixChecksum);
     case "events":
       return locateKeyValue(key, row);
     case "meta":
-      return checkMetaRow(key, value());
+      return checkMetaRow(key, bytesOfRow(row));
     case "prefixes":
     case "prefixParents":
-      return decodePrefixRow(table, key, value());
+      return decodePrefixRow(table, key, bytesOfRow(row));
     case "leases":
-      return decodeLeaseRow(key, value());
+      return decodeLeaseRow(key, bytesOfRow(row));
     case "leaseKeys":
     case "removedMembers":
     case "alarms":
-      return checkKeyRow(table, key, value());
+      return checkKeyRow(table, key, bytesOfRow(row));
     case "members":
     case "authUsers":
     case "authRoles":
-      return decodeCheckedRow(table, key, value());
+      return decodeCheckedRow(table, key, bytesOfRow(row));
   }
 }
 
@@ -84,7 +86,7 @@ export class DumpCheck {
       this.#lastKey = key;
       checkRowAfter(hasPrefixId(table) ? this.#prefixChecksumOf(key) : 0, table, key, row);
       if (table !== "prefixParents") continue;
-      const parentAndSegment = decodePrefixRow(table, key, chunk.subarray(row.at, row.at + row.length));
+      const parentAndSegment = decodePrefixRow(table, key, bytesOfRow(row));
       const checksum = crc32OfByteString(parentAndSegment.slice(numberBytes), this.#prefixChecksumOf(parentAndSegment));
       this.#prefixChecksums.set(uint48FromByteString(key, 0), checksum);
     }

@@ -48,6 +48,8 @@ export interface RowSpace {
 /** The location of a value: `length` bytes at offset `at`. Valid only until the next call to the backend. */
 export interface RowSpan extends RowSpace {
   readonly length: number;
+  /** True if the store has verified the row's checksum, so that the caller need not. */
+  readonly isVerified?: boolean;
 }
 
 /**

@@ -28,6 +28,7 @@ export abstract class BaseCursor implements RowCursor {
   bytes = noBytes;
   at = 0;
   length = 0;
+  isVerified = false;
 
   abstract next(): boolean;
   abstract close(): void;
@@ -37,11 +38,12 @@ export abstract class BaseCursor implements RowCursor {
     return this.bytes.subarray(this.at, this.at + this.length);
   }
 
-  protected moveTo(key: ByteString, { bytes, at, length }: RowSpan): true {
+  protected moveTo(key: ByteString, { bytes, at, length, isVerified = false }: RowSpan): true {
     this.key = key;
     this.bytes = bytes;
     this.at = at;
     this.length = length;
+    this.isVerified = isVerified;
     return true;
   }
 }

@@ -26,7 +26,7 @@ class CachedPage extends Page {
 /** The tables as of one read transaction, with a cache in which each page and row is verified only once. */
 export class PageView {
   /** @throws CorruptRecordError if the checksum of a row does not match. */
-  readonly checkRow: (table: TableName, key: ByteString, row: RowSpan) => void;
+  readonly checkRow: ((table: TableName, key: ByteString, row: RowSpan) => void) | undefined;
   readonly #locate: () => DumpPages;
   #file: { readonly descriptor: number; readonly pageBytes: number; readonly trees: Map<TableName, Tree> } | undefined;
   /** Direct-mapped. A cursor holds page numbers, not pages, so any page may be replaced at any time. */
@@ -106,6 +106,7 @@ export class PageCursor extends BaseCursor {
     this.#table = table;
     this.#from = from;
     this.#to = to;
+    this.isVerified = view.checkRow !== undefined;
     const tree = view.file.trees.get(table);
     if (tree === undefined || (tree.depth === 0) !== (tree.rows === 0)) throw this.#corrupt();
     this.#tree = tree;
@@ -124,34 +125,39 @@ export class PageCursor extends BaseCursor {
       this.#numbers.push(branch.childOf(index));
     }
     this.#indexes.push(this.#pageAt(this.#leafLevel).search(this.#from, 0));
-    if (!this.#move(-1)) this.#index = -1;
+    const leaf = this.#move(-1);
+    if (leaf === undefined) this.#index = -1;
+    else this.#verifyRow(leaf);
   }
 
   next(): boolean {
-    if (!this.advance()) return false;
-    this.#readRow(this.#pageAt(this.#leafLevel));
-    return true;
+    return this.#advance(true) !== undefined;
   }
 
   /** Like {@link PageCursor.next}, but does not read the row. */
-  advance(): boolean {
-    this.#isClosed ||=
-      !this.#move(1) || (this.#to !== undefined && this.#pageAt(this.#leafLevel).compare(this.#index, this.#to) >= 0);
-    return !this.#isClosed;
+  skip(): boolean {
+    return this.#advance(false) !== undefined;
+  }
+
+  /** Moves to the next row and verifies it. Returns its leaf, or undefined at the end of the range. */
+  #advance(isRead: boolean): CachedPage | undefined {
+    const leaf = this.#isClosed ? undefined : this.#move(1);
+    if (leaf !== undefined) this.#verifyRow(leaf, isRead);
+    this.#isClosed = leaf === undefined || (this.#to !== undefined && leaf.compare(this.#index, this.#to) >= 0);
+    return this.#isClosed ? undefined : leaf;
   }
 
   /** Counts the remaining rows, up to `maxRows`. Rows between two intact ones are counted without reading them. */
   count(maxRows: number): RowCount {
     let rows = 0;
-    while (this.advance()) {
-      const leaf = this.#pageAt(this.#leafLevel);
+    for (let leaf = this.#advance(false); leaf !== undefined; leaf = this.#advance(false)) {
       if (rows === maxRows) return { rows, next: leaf.keyOf(this.#index) };
       const end = this.#to === undefined ? leaf.count : leaf.search(this.#to, this.#index);
       const taken = Math.min(end - this.#index, maxRows - rows);
       rows += taken;
       this.#index += taken - 1;
       if (this.#leafLevel > 0 && this.#index === leaf.count - 1) rows += this.#skipCountedLeaves(maxRows - rows);
-      this.#verifyRow();
+      this.#verifyRow(this.#pageAt(this.#leafLevel));
     }
     return { rows, next: undefined };
   }
@@ -193,34 +199,34 @@ export class PageCursor extends BaseCursor {
     this.#indexes[this.#leafLevel] = index;
   }
 
-  /** Moves to the next or previous row of the table and verifies it. Returns false if there is none. */
-  #move(step: 1 | -1): boolean {
-    let level = this.#leafLevel;
-    for (; level >= 0; level--) {
+  /** Moves to the next or previous row of the table. Returns its leaf, or undefined if there is no such row. */
+  #move(step: 1 | -1): CachedPage | undefined {
+    for (let level = this.#leafLevel; level >= 0; level--) {
+      let page = this.#pageAt(level);
       const index = (this.#indexes[level] as number) + step;
-      if (index < 0 || index >= this.#pageAt(level).count) continue;
+      if (index < 0 || index >= page.count) continue;
       this.#indexes[level] = index;
-      break;
+      for (let below = level + 1; below <= this.#leafLevel; below++) {
+        this.#numbers[below] = page.childOf(this.#indexes[below - 1] as number);
+        page = this.#pageAt(below);
+        this.#indexes[below] = step === 1 ? 0 : page.count - 1;
+      }
+      return page;
     }
-    if (level < 0) return false;
-    for (; level < this.#leafLevel; level++) {
-      this.#numbers[level + 1] = this.#pageAt(level).childOf(this.#indexes[level] as number);
-      this.#indexes[level + 1] = step === 1 ? 0 : this.#pageAt(level + 1).count - 1;
-    }
-    this.#verifyRow();
-    return true;
+    return undefined;
   }
 
-  #verifyRow(): void {
-    const leaf = this.#pageAt(this.#leafLevel);
-    if (leaf.verifiedRows[this.#index] === 1) return;
-    this.#readRow(leaf);
-    this.#view.checkRow(this.#table, this.key, this);
-    leaf.verifiedRows[this.#index] = 1;
-  }
-
-  #readRow(leaf: Page): void {
+  /** @param isRead Whether to read the row even if it has been verified before. */
+  #verifyRow(leaf: CachedPage, isRead = false): void {
     const index = this.#index;
+    const wasVerified = leaf.verifiedRows[index] === 1;
+    if (isRead || !wasVerified) this.#readRow(leaf, index);
+    if (wasVerified) return;
+    this.#view.checkRow?.(this.#table, this.key, this);
+    leaf.verifiedRows[index] = 1;
+  }
+
+  #readRow(leaf: Page, index: number): void {
     const isOverflow = leaf.isOverflow(index);
     const bytes = isOverflow ? this.#view.readOverflow(leaf, index) : leaf.bytes;
     if (bytes === undefined) throw this.#corrupt();

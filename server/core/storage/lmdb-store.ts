@@ -95,9 +95,10 @@ export class LmdbStore implements TableStore {
     this.#clock = options.clock;
     this.#commitSeconds = options.metrics.histogram("etcd_disk_backend_commit_duration_seconds");
     this.#logger = options.logger ?? silentLogger;
+    const { checkRow } = options;
     this.#pages = new PageView(
       () => pagesOf(this.#environment, this.#generationDir, this.#view.transaction, tableNames),
-      (table, key, row) => options.checkRow?.(this, table, key, row),
+      checkRow && ((table, key, row) => checkRow(this, table, key, row)),
     );
     mkdirSync(options.dir, { recursive: true });
     this.#generationDir = currentGeneration(options.dir);
@@ -138,7 +139,7 @@ export class LmdbStore implements TableStore {
   }
 
   #checkAbsent(table: TableName, key: ByteString): void {
-    if (this.cursor(table, key, `${key}\0`).advance()) throw new CorruptRecordError(table, key);
+    if (this.cursor(table, key, `${key}\0`).skip()) throw new CorruptRecordError(table, key);
   }
 
   scan(table: TableName, from: ByteString, to: ByteString | undefined): IterableIterator<Row> {

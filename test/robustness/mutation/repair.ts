@@ -9,7 +9,7 @@ export const repairMutants: readonly Mutant[] = [
     name: "repair/neighbors-unverified",
     description: "A range trusts the keys of the rows that it borders on.",
     file: cursor,
-    line: "this.#view.checkRow(this.#table, this.key, this);",
+    line: "this.#view.checkRow?.(this.#table, this.key, this);",
     broken: "",
   },
   {

@@ -72,7 +72,7 @@ export function checkVersionRow(key: ByteString, row: RowSpan, supersededAt: num
 
 /** Like {@link decodeVersionRow}, for a row inside a larger buffer. */
 export function decodeVersionAt(key: ByteString, row: RowSpan, supersededAt = 0): KeyVersion {
-  checkVersionRow(key, row, supersededAt);
+  if (row.isVerified !== true) checkVersionRow(key, row, supersededAt);
   const { bytes, at } = row;
   const hasLease = readUint32(bytes, at + 22) !== 0 || readUint32(bytes, at + 26) !== 0;
   return {

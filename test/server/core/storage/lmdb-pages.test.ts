@@ -99,7 +99,7 @@ test("a flipped bit fails a range, a count or a lookup instead of changing it", 
     const at = random.below(file.length / pages.pageBytes) * pages.pageBytes + offset;
     writeSync(descriptor, Buffer.of(file[at]! ^ (1 << random.below(8))), 0, 1, at);
     expect(() => rangeOf("").count(1000).rows, keys.length);
-    for (const key of keys) expect(() => rangeOf(key, `${key}\0`).advance(), true);
+    for (const key of keys) expect(() => rangeOf(key, `${key}\0`).skip(), true);
     const first = random.below(keys.length);
     const read = (): string => {
       const [cursor, found] = [rangeOf(keyOf(2 * first)), [] as string[]];
