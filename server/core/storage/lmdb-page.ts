@@ -114,23 +114,40 @@ export class Page {
 
   /** Returns a negative number, 0 or a positive number if the node's key is less than, equal to or greater than `key`. */
   compare(index: number, key: ByteString): number {
+    return this.#compareFrom(0, index, key);
+  }
+
+  /** Like {@link Page.compare}, if the first `start` bytes are equal. The magnitude is 1 + the common length. */
+  #compareFrom(start: number, index: number, key: ByteString): number {
     const { bytes } = this;
     const at = this.#keyAt(index);
     const keyBytes = this.#uint16At(at - 2);
-    for (let offset = 0, end = Math.min(keyBytes, key.length); offset < end; offset++) {
-      const order = (bytes[at + offset] as number) - key.charCodeAt(offset);
-      if (order !== 0) return order;
-    }
-    return keyBytes - key.length;
+    const end = Math.min(keyBytes, key.length);
+    let offset = start;
+    while (offset < end && bytes[at + offset] === key.charCodeAt(offset)) offset++;
+    const order = offset < end ? (bytes[at + offset] as number) - key.charCodeAt(offset) : keyBytes - key.length;
+    return Math.sign(order) * (offset + 1);
   }
 
-  /** Returns the first index from `first` on whose key is not less than `key`, or the number of nodes. */
+  /**
+   * Returns the first index from `first` on whose key is not less than `key`, or the number of nodes. The keys must be
+   * ordered: a prefix that `key` shares with both bounds is not compared again.
+   */
   search(key: ByteString, first: number): number {
     let low = first;
+    let lowCommonBytes = 0;
+    let highCommonBytes = 0;
     for (let high = this.count; low < high; ) {
       const middle = (low + high) >>> 1;
-      if (this.compare(middle, key) < 0) low = middle + 1;
-      else high = middle;
+      const order = this.#compareFrom(Math.min(lowCommonBytes, highCommonBytes), middle, key);
+      if (order === 0) return middle;
+      if (order < 0) {
+        low = middle + 1;
+        lowCommonBytes = -order - 1;
+      } else {
+        high = middle;
+        highCommonBytes = order - 1;
+      }
     }
     return low;
   }
