@@ -37,3 +37,38 @@ test(`a cluster of ${baseline.version} is upgraded and rolled back under writes,
     for (const index of [0, 1, 2]) await cluster.replace(index, oldBuild);
   });
 });
+
+/** Writes, reads and locks until `signal` is aborted. Rejects at the first failed call. Returns the number of rounds. */
+async function callUntil(signal: AbortSignal, sdk: typeof current, endpoints: string[], name: string): Promise<number> {
+  await using client = await sdk.connect({ endpoints });
+  const mutex = new sdk.Mutex(client, "lock");
+  let rounds = 0;
+  for (; !signal.aborted; rounds++) {
+    await using _held = await mutex.acquire({ timeout: "30s" });
+    await client.kv.put(`${name}/${rounds}`, "value");
+    assert.notEqual(await client.kv.get(`${name}/${rounds}`), undefined);
+    assert.equal(await client.kv.get(`${name}/${rounds}/absent`), undefined);
+  }
+  return rounds;
+}
+
+test("a rolling upgrade from a build without repairs fails no call of either SDK", async (t) => {
+  const buildDir = tempDir(t);
+  const oldBuild = { program: transpileCommit("358cf1cc", buildDir) };
+  const oldSdk = await import(pathToFileURL(join(buildDir, "dist", "recipes", "everything.js")).href);
+  await RollingCluster.run(t, oldBuild, async (cluster) => {
+    const endpoints = cluster.specs.map(({ clientUrl }) => clientUrl);
+    const done = new AbortController();
+    const upgrade = async (): Promise<void> => {
+      for (const index of [0, 1, 2]) await cluster.replace(index, {});
+      await cluster.moreWrites();
+    };
+    const [oldRounds, newRounds] = await Promise.all([
+      callUntil(done.signal, oldSdk, endpoints, "old"),
+      callUntil(done.signal, current, endpoints, "new"),
+      upgrade().finally(() => done.abort()),
+    ]);
+    assert(oldRounds > 0 && newRounds > 0);
+    t.diagnostic(`${oldRounds} rounds of the old SDK, ${newRounds} of this one`);
+  });
+});
