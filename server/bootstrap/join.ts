@@ -8,6 +8,7 @@ import type {
   NewMemberResponse,
   RepairRequest,
 } from "../core/replica/membership/join-protocol.ts";
+import { areSameUrls } from "../core/replica/membership/peer-urls.ts";
 import type { Member } from "../core/state/cluster/member-codec.ts";
 import { memberIdOf } from "../core/state/cluster/member-id.ts";
 import { acceptedFeatureVersions } from "../core/state/feature-version.ts";
@@ -19,7 +20,6 @@ import type { Disk } from "../lib/disk.ts";
 import type { Logger } from "../lib/logger.ts";
 import { sleep } from "../lib/sleep.ts";
 import { hasDirectoryId } from "../peers/known-directories.ts";
-import { areSameUrls } from "../peers/moved-peers.ts";
 import type { FormerCluster } from "./former-cluster.ts";
 import { findRejoinRecord, type RejoinFile } from "./rejoin-file.ts";
 
@@ -121,9 +121,8 @@ const bootstrapTokenOf = ({ initialClusterToken, initialSnapshot }: JoinConfig):
 
 /** Whether the cluster lists a member at this one's peer URLs that has never started, as after `member add`. */
 async function wasAddedManually({ config, fetchMembers }: JoinOptions, record?: FormerCluster): Promise<boolean> {
-  const ownUrls = [...config.initialAdvertisePeerUrls].sort().join();
   const members = await fetchMembers(otherPeerUrls(config));
-  const own = members?.find(({ peerUrls }) => [...peerUrls].sort().join() === ownUrls);
+  const own = members?.find(({ peerUrls }) => areSameUrls(peerUrls, config.initialAdvertisePeerUrls));
   return own !== undefined && own.name === "" && own.id.toString(16) !== record?.memberId;
 }
 

@@ -2,6 +2,7 @@
 // holds the credential with which it may replace its former self. A copy inside the data directory does the same for
 // a repair, also in clusters that have never used `--join`.
 import { basename, dirname, join } from "node:path";
+import { areSameUrls } from "../core/replica/membership/peer-urls.ts";
 import { credentialSetting, putSetting, sizeSetting } from "../core/replica/membership/records.ts";
 import { minRepairVoters } from "../core/replica/membership/repair-handler.ts";
 import type { Replica } from "../core/replica/replica.ts";
@@ -10,7 +11,6 @@ import { requiredFeatureVersions } from "../core/state/feature-version.ts";
 import { StartError } from "../datadir/identity.ts";
 import { readCheckedJson, writeCheckedJson } from "../lib/checked-json.ts";
 import type { Disk } from "../lib/disk.ts";
-import { areSameUrls } from "../peers/moved-peers.ts";
 
 /** IDs are hexadecimal. */
 export interface RejoinRecord {

@@ -53,6 +53,7 @@ interface Heartbeat {
 
 const holderName = "holder";
 const heartbeatName = "holder.txt";
+export const guardName = "door";
 /** What a released lock leaves in its directory. */
 export const lockFileNames: readonly string[] = [holderName, heartbeatName];
 
@@ -81,7 +82,7 @@ export async function lockDir(dir: string, options: DirLockOptions): Promise<Dir
   // While waiting for a dead holder to time out, only timers are pending, and they do not keep the process alive.
   const endWait = keepProcessAlive();
   try {
-    const releaseGuard = await takeGuard(join(dir, "door"), clock);
+    const releaseGuard = await takeGuard(join(dir, guardName), clock);
     const lock = await platform.take(join(dir, holderName)).finally(releaseGuard);
     if ("holder" in lock) throw new DataDirLockedError(`${dir} is in use by process ${lock.holder}`);
     const heartbeats = new HeartbeatFile(join(dir, heartbeatName), platform.machine, clock);

@@ -1,7 +1,11 @@
 // Moves a member's data into a subdirectory, so that the member can rejoin under a new ID. The data stays there until the
 // replacement is promoted, because its WAL may hold acknowledged entries that few other members have.
 import { join, resolve, sep } from "node:path";
+import { isSegmentName } from "../core/wal/segment.ts";
+import { spareName } from "../core/wal/segment-pool.ts";
 import type { Disk } from "../lib/disk.ts";
+import { guardName, lockFileNames } from "./dir-lock.ts";
+import { markName } from "./wal-dir.ts";
 
 export interface DataDirs {
   readonly disk: Disk;
@@ -16,9 +20,16 @@ const walSetAsideName = "quorate-previous-wal";
 /** An empty file that exists while only part of the data has been moved. */
 const markerName = "setting-aside";
 /** The directory lock, the rejoin file and the files for TLS belong to the machine, not to the member ID. */
-const keptNames = /^(holder.*|door|rejoin\.json|requires-tls|(client|peer)-certificate)$/;
+const keptNames = [
+  ...lockFileNames,
+  guardName,
+  "rejoin.json",
+  "requires-tls",
+  "client-certificate",
+  "peer-certificate",
+];
 /** A WAL directory may be the root of a volume, with other files in it. */
-const walNames = /^(\d+\.log|spare\.tmp|owner\.json)$/;
+const isWalName = (name: string): boolean => isSegmentName(name) || name === spareName || name === markName;
 
 /** Returns each directory that has data, with the name of the subdirectory that the data is moved to. */
 function rootsOf({ dir, walDir }: DataDirs): (readonly [root: string, name: string])[] {
@@ -54,12 +65,12 @@ export async function resumeSetAside(dirs: DataDirs): Promise<void> {
   if (!disk.list(dir).includes(markerName)) return;
   const containsWal = (name: string): boolean => `${walDir}${sep}`.startsWith(resolve(dir, name) + sep);
   const isData = (name: string): boolean =>
-    name !== markerName && name !== setAsideName && !keptNames.test(name) && !containsWal(name);
+    name !== markerName && name !== setAsideName && !keptNames.includes(name) && !containsWal(name);
   for (const [root, targetName] of rootsOf(dirs)) {
     const target = join(root, targetName);
     disk.makeDir(target);
     await disk.syncDir(root);
-    const names = disk.list(root).filter((name) => (root === dir ? isData(name) : walNames.test(name)));
+    const names = disk.list(root).filter((name) => (root === dir ? isData(name) : isWalName(name)));
     for (const name of names) disk.rename(join(root, name), join(target, name));
     await disk.syncDir(target);
     await disk.syncDir(root);

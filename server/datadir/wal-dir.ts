@@ -7,7 +7,7 @@ import type { Disk } from "../lib/disk.ts";
 import type { KnownDirectories } from "../peers/known-directories.ts";
 import { replacementAdvice, StartError } from "./identity.ts";
 
-const markName = "owner.json";
+export const markName = "owner.json";
 
 interface Mark {
   readonly format: 1;

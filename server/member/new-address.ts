@@ -2,6 +2,7 @@
 // old ID, because it may be a copy of a member that still votes. It keeps its data until a leader allows the replacement.
 import { findRejoinRecord } from "../bootstrap/rejoin-file.ts";
 import { RepairRequiredError } from "../bootstrap/repair.ts";
+import { areSameUrls } from "../core/replica/membership/peer-urls.ts";
 import { bytesForRejoin } from "../core/replica/membership/repair-handler.ts";
 import { acceptedFeatureVersions } from "../core/state/feature-version.ts";
 import { type Identity, StartError } from "../datadir/identity.ts";
@@ -9,7 +10,6 @@ import { requestSetAside } from "../datadir/set-aside.ts";
 import { sleep } from "../lib/sleep.ts";
 import type { DialOptions } from "../peers/dial.ts";
 import { sendNewMemberRequest } from "../peers/join-exchange.ts";
-import { areSameUrls } from "../peers/moved-peers.ts";
 import { peerTimeouts } from "../peers/timeouts.ts";
 import type { MemberContext } from "./context.ts";
 import type { MemberCore } from "./core.ts";

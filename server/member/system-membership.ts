@@ -14,6 +14,7 @@ import type { NewMemberResponse } from "../core/replica/membership/join-protocol
 import {
   areLoopback,
   areRemote,
+  areSameUrls,
   findPeerUrlProblem,
   isValidPeerUrl,
   reachableFlags,
@@ -27,7 +28,6 @@ import { isLocalHost } from "../lib/system/system-hosts.ts";
 import type { DialOptions } from "../peers/dial.ts";
 import { fetchCluster, fetchClusterAt, type RunningCluster } from "../peers/fetch-cluster.ts";
 import { sendNewMemberRequest } from "../peers/join-exchange.ts";
-import { areSameUrls } from "../peers/moved-peers.ts";
 import { type NewMemberListenerOptions, PeerListener } from "../peers/peer-listener.ts";
 import { peerTimeouts } from "../peers/timeouts.ts";
 import { parseEnrolledName, parseJoinToken, type TokenScope, verifyJoinToken } from "../pki/join-token.ts";

@@ -1,11 +1,14 @@
 // Finds the peer URLs at which a member has probably been restarted. The result is only reported: a copy of a member's disk
 // has the same IDs and keys as the member, so only an operator can tell a move from a clone.
 import { isIP } from "node:net";
-import { areLoopback, defaultPeerUrls, hostOf, isValidPeerUrl } from "../core/replica/membership/peer-urls.ts";
+import {
+  areLoopback,
+  areSameUrls,
+  defaultPeerUrls,
+  hostOf,
+  isValidPeerUrl,
+} from "../core/replica/membership/peer-urls.ts";
 import { hostPort } from "../transport/listen-url.ts";
-
-export const areSameUrls = (some: readonly string[], others: readonly string[]): boolean =>
-  [...some].sort().join() === [...others].sort().join();
 
 /**
  * Returns undefined if nothing indicates a move.

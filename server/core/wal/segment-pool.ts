@@ -17,7 +17,7 @@ export interface SegmentPoolOptions {
   readonly segmentBytes: number;
 }
 
-const spareName = "spare.tmp";
+export const spareName = "spare.tmp";
 /** Delay between retries on a full disk. */
 const retryMs = 1000;
 

@@ -1,5 +1,6 @@
 // Handles join requests on the leader. A join is a sequence of idempotent steps: record the new ID, remove the member
 // that it replaces, add it as a learner. The joining member repeats its request until the last step has been applied.
+
 import type { Logger } from "../../../lib/logger.ts";
 import type { Member } from "../../state/cluster/member-codec.ts";
 import { credentialDigest } from "../../state/cluster/member-id.ts";
@@ -9,6 +10,7 @@ import { ReplicaError } from "../errors.ts";
 import type { Replica } from "../replica.ts";
 import type { Autopilot } from "./autopilot.ts";
 import type { JoinRequest, NewMemberResponse, RepairRequest } from "./join-protocol.ts";
+import { areSameUrls } from "./peer-urls.ts";
 import {
   configuredSize,
   credentialPrefix,
@@ -151,7 +153,7 @@ export class JoinHandler {
     const isHolder = (member: Member): boolean =>
       settings.get(credentialSetting(member.id)) === credentialDigest(credential, member.peerUrls);
     const holder = members.list().find(isHolder);
-    if (holder === undefined || [...holder.peerUrls].sort().join() === peerUrls.join()) return undefined;
+    if (holder === undefined || areSameUrls(holder.peerUrls, peerUrls)) return undefined;
     // A host that was cloned from a running member, and has a token, is an additional member.
     const isAdditional = autopilot.isConnected(holder.id) && token !== undefined && verifyToken(token) === undefined;
     return isAdditional ? undefined : holder;

@@ -58,3 +58,7 @@ export async function findPeerUrlProblem(
     `${reachableFlags(scheme)}${members.length > 1 ? update : ""}`
   );
 }
+
+/** Ignores the order. */
+export const areSameUrls = (some: readonly string[], others: readonly string[]): boolean =>
+  [...some].sort().join() === [...others].sort().join();

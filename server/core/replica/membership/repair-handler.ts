@@ -7,6 +7,7 @@ import type { Member } from "../../state/cluster/member-codec.ts";
 import type { Replica } from "../replica.ts";
 import type { Transport } from "../transport.ts";
 import type { NewMemberResponse, RepairRequest } from "./join-protocol.ts";
+import { areSameUrls } from "./peer-urls.ts";
 import { joinerPrefix, memberIdOfSetting, putSetting, type Repair, repairsOf, repairsSetting } from "./records.ts";
 
 export interface RepairHandlerOptions {
@@ -62,7 +63,7 @@ export class RepairHandler {
     const { members, settings } = replica.machine;
     const member = members.get(memberId);
     if (member === undefined || member.isLearner) return { kind: "rejected", reason: "it is not a voting member" };
-    if ([...member.peerUrls].sort().join() !== peerUrls.join())
+    if (!areSameUrls(member.peerUrls, peerUrls))
       return { kind: "rejected", reason: `its registered peer URLs are ${member.peerUrls.join()}` };
     if (this.#voters().length < minRepairVoters)
       return { kind: "rejected", reason: `the cluster has fewer than ${minRepairVoters} voting members` };
