@@ -2,13 +2,14 @@
 // protects its reader table with one. The lock is therefore an empty environment, and holding it means having a read
 // transaction open. It works wherever the store does: across containers with separate PID namespaces, and on network
 // file systems that support locks.
-import { existsSync, mkdirSync, rmSync, writeFileSync } from "node:fs";
+import { existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { open, type RootDatabase } from "lmdb";
 import { fsyncFile, systemDisk } from "../../lib/system/system-disk.ts";
 
 /** The size of the reader table. It has about 60 slots, of which one is used. */
 const tableBytes = 4096;
+const pageNumberBytes = 8;
 
 /**
  * Creates the lock's files at `path`, which must not exist. Creation is atomic, because LMDB crashes the process on a
@@ -23,6 +24,21 @@ export async function createLmdbLock(path: string): Promise<void> {
   await openEmpty(temporary).close();
   fsyncFile(join(temporary, "data.mdb"));
   systemDisk.rename(temporary, path);
+}
+
+/**
+ * Replaces a damaged data file, which could crash LMDB at every start. It is never written, so its two meta pages differ
+ * only in their page numbers. The lock itself is on the other file, so a holder keeps it.
+ */
+async function repairDataFile(path: string): Promise<void> {
+  const bytes = readFileSync(join(path, "data.mdb"));
+  const pageBytes = bytes.length / 2;
+  if (bytes.subarray(pageNumberBytes, pageBytes).equals(bytes.subarray(pageBytes + pageNumberBytes))) return;
+  const replacement = join(path, "replacement");
+  rmSync(replacement, { recursive: true, force: true });
+  await createLmdbLock(replacement);
+  systemDisk.rename(join(replacement, "data.mdb"), join(path, "data.mdb"));
+  rmSync(replacement, { recursive: true });
 }
 
 function openEmpty(path: string): RootDatabase {
@@ -45,7 +61,8 @@ export class LmdbLock {
    * because closing them releases the lock.
    */
   static async take(path: string): Promise<LmdbLock | { readonly holder: string }> {
-    if (!existsSync(join(path, "data.mdb"))) await createLmdbLock(path);
+    if (existsSync(join(path, "data.mdb"))) await repairDataFile(path);
+    else await createLmdbLock(path);
     const environment = openEmpty(path);
     // The list has a header line, then one line per reader: PID, thread ID, transaction ID.
     const holder = /^\s*(\d+)\s+[0-9a-f]+\s/m.exec(environment.readerList())?.[1];

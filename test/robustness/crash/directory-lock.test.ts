@@ -1,7 +1,7 @@
 // The data directory lock is exclusive across processes, containers and machines, and is released when its holder dies.
 import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
-import { lstatSync, readdirSync, rmSync, writeFileSync } from "node:fs";
+import { lstatSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
 import { DataDirLockedError, type LockPlatform, lockDir } from "../../../server/datadir/dir-lock.ts";
@@ -60,6 +60,29 @@ test("the lock is exclusive, and is available as soon as its holder dies", async
   await lock.release();
   await lock.release();
   assert.equal((await contend(t, folder)).word, "has it");
+});
+
+test("damage to the lock's data file neither prevents a start nor admits a second holder", async (t) => {
+  const folder = tempDir(t);
+  const take = () => lockDir(folder, { clock: systemClock, onLost: assert.fail });
+  const path = join(folder, "holder", "data.mdb");
+  const holder = await contend(t, folder);
+  const intact = readFileSync(path);
+  const used = [...intact.keys()].filter((at) => intact[at] !== 0);
+  const damage = (at: number): void => {
+    const bytes = Buffer.from(intact);
+    bytes[at]! ^= 1 << (at % 8);
+    writeFileSync(path, bytes, { flag: "r+" });
+  };
+  for (const at of used) {
+    damage(at);
+    await assert.rejects(take(), new RegExp(`in use by process ${holder.child.pid}$`));
+  }
+  await kill(holder);
+  for (const at of used) {
+    damage(at);
+    await (await take()).release();
+  }
 });
 
 test("exactly one of many concurrent processes acquires the lock", async (t) => {

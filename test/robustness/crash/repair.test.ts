@@ -99,7 +99,14 @@ const damages: Record<string, Damage> = {
   "directories.json": inMemberFile("directories.json"),
   "owner.json": inFile((cluster, index) => join(cluster.walDir(index), "owner.json")),
   "rejoin.json": inMemberFile("rejoin.json", false),
-  "the directory lock": inMemberFile("holder/lock.mdb", false),
+  "the directory lock": whileStopped((cluster, index) => {
+    for (const name of ["lock.mdb", "data.mdb"]) {
+      const path = join(cluster.memberDir(index), "holder", name);
+      const used = [...readFileSync(path).entries()].flatMap(([at, byte]) => (byte === 0 ? [] : [at]));
+      flip(path, [used[random.below(used.length)]!]);
+    }
+    return false;
+  }),
 };
 
 // A cluster grants three repairs per hour. Successive clusters rotate the damages through the members and settings.
