@@ -11,10 +11,15 @@ import type { Clock } from "../../lib/clock.ts";
 import { nextTurn } from "../../lib/sleep.ts";
 import { StorageError } from "./backend.ts";
 import { Page, readFully, type Tree, treeAt } from "./lmdb-page.ts";
-import { isLittleEndian, pageHeaderBytes, treeBytes, uint64At } from "./lmdb-page-reader.ts";
+import { isLittleEndian, pageFlags, pageHeaderBytes, treeBytes, uint64At } from "./lmdb-page-reader.ts";
 
 const metaBytes = 160;
 const metaPages = 2;
+const magic = 0xbeef_c0de;
+const formatVersion = 2;
+/** The flags of the free list's tree also describe the file. */
+const encryptedFlag = 0x2000;
+const integerKeyFlag = 8;
 const pageSizes = [4096, 8192, 16_384, 32_768, 65_536];
 /** The node flag of a row in the root database. */
 const treeFlag = 2;
@@ -49,6 +54,12 @@ class FileCheck {
     this.#path = path;
     this.#descriptor = descriptor;
     const first = this.#read(0, metaBytes);
+    const isMeta =
+      first.getUint16(18, isLittleEndian) === pageFlags.meta &&
+      first.getUint32(24, isLittleEndian) === magic &&
+      first.getUint32(28, isLittleEndian) === formatVersion &&
+      (first.getUint16(52, isLittleEndian) & encryptedFlag) === 0;
+    this.#expect(isMeta, 0);
     this.#pageBytes = first.getUint32(48, isLittleEndian);
     this.#expect(pageSizes.includes(this.#pageBytes), 0);
     const second = this.#read(this.#pageBytes, metaBytes);
@@ -59,8 +70,10 @@ class FileCheck {
 
   *run(): Iterable<void> {
     const meta = new Uint8Array(this.#meta.buffer);
-    yield* this.#checkTree(treeAt(meta, 96), (leaf, index) => this.#checkTable(leaf, index));
-    yield* this.#checkTree(treeAt(meta, 48), (leaf, index) => this.#checkFreePages(leaf, index));
+    const [freeList, root] = [treeAt(meta, 48), treeAt(meta, 96)];
+    this.#expect((freeList.flags & 0xff) === integerKeyFlag && root.flags === 0, "a tree's description");
+    yield* this.#checkTree(root, (leaf, index) => this.#checkTable(leaf, index));
+    yield* this.#checkTree(freeList, (leaf, index) => this.#checkFreePages(leaf, index));
     this.#expect(uint64At(this.#meta, 144) < this.#isClaimed.length + this.#pagesBeyondFile, 0);
   }
 

@@ -24,7 +24,7 @@ export const isLittleEndian = endianness() === "LE";
 export const pageHeaderBytes = 24;
 export const nodeHeaderBytes = 8;
 export const treeBytes = 48;
-export const pageFlags = { branch: 1, leaf: 2 } as const;
+export const pageFlags = { branch: 1, leaf: 2, meta: 8 } as const;
 export const overflowFlag = 1;
 /** Consecutive leaves are read with one system call, up to this size. It should fit the CPU's cache. */
 const runBytes = 128 * 1024;

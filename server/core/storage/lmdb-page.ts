@@ -13,6 +13,8 @@ import {
 
 /** A node refers to an overflow value by its first page, its transaction and its number of pages. */
 const overflowReferenceBytes = 24;
+/** The type of a page, and two flags that exist only within a write transaction. With one of those, each write fails. */
+const checkedFlags = 0xc0ff;
 
 /** The description of a B-tree, from a row of the root database or from a meta page. */
 export interface Tree {
@@ -65,7 +67,7 @@ export class Page {
     const nodesAt = pageHeaderBytes + this.#uint16At(22);
     const isHeaderValid =
       uint64At(this.#view, 0) === number &&
-      (this.#uint16At(18) & 0xff) === (isLeaf ? pageFlags.leaf : pageFlags.branch) &&
+      (this.#uint16At(18) & checkedFlags) === (isLeaf ? pageFlags.leaf : pageFlags.branch) &&
       offsetsBytes > 0 &&
       offsetsBytes % 2 === 0 &&
       pageHeaderBytes + offsetsBytes <= nodesAt;

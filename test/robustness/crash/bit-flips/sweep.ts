@@ -45,11 +45,19 @@ class TrialProcess {
   }
 }
 
-/** Half of the flips are uniform. The others aim at the first bytes of a page, which describe its structure. */
+/** Half of the flips are uniform. The others aim at what describes the structure: a meta page, or the start of any page. */
 function chooseBit(random: Random, file: Buffer): number {
   if (random.below(2) === 0) return random.below(file.length * 8);
   const pageBytes = file.readUInt32LE(48);
-  return (random.below(file.length / pageBytes) * pageBytes + random.below(128)) * 8 + random.below(8);
+  const anyPages = file.length / pageBytes;
+  const targets = [
+    [2, 160],
+    [anyPages, 24],
+    [anyPages, 128],
+    [anyPages, 128],
+  ] as const;
+  const [pages, bytes] = targets[random.below(targets.length)]!;
+  return (random.below(pages) * pageBytes + random.below(bytes)) * 8 + random.below(8);
 }
 
 /** @param onResult Gets the damaged file as it was before the trial wrote to it. */
