@@ -63,9 +63,12 @@ export function ignoredBootstrapFlags(
   if (config.movedMembers?.some(({ id }) => id === own.id)) return listed;
   const flagUrls = config.initialAdvertisePeerUrls.join(",");
   if (flagUrls !== defaultPeerUrls && flagUrls !== own.peerUrls.join(",") && !shouldAdoptPeerUrls(config, members)) {
+    const remedy =
+      config.pki !== undefined && members.length > 2
+        ? "if the others cannot reach it there, it rejoins at the new address under a new ID"
+        : `to change that, run: quorate member update ${own.id.toString(16)} --peer-urls=${flagUrls}`;
     listed.push(
-      `ignoring --initial-advertise-peer-urls ${flagUrls}: this member is registered at ${own.peerUrls.join(",")}; ` +
-        `to change that, run: quorate member update ${own.id.toString(16)} --peer-urls=${flagUrls}`,
+      `ignoring --initial-advertise-peer-urls ${flagUrls}: this member is registered at ${own.peerUrls.join(",")}; ${remedy}`,
     );
   }
   return listed;

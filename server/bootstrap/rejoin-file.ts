@@ -78,6 +78,14 @@ export function findRejoinRecord(
   return undefined;
 }
 
+/** Makes the next join use the advertised peer URLs, also if the member has run at others with the same flags. */
+export async function forgetRegisteredUrls(disk: Disk, dir: string, file: RejoinFile | undefined): Promise<void> {
+  const found = findRejoinRecord(disk, dir, file);
+  if (found?.own === undefined) return;
+  const { own: _own, path: _path, ...record } = found;
+  await writeCheckedJson(disk, dir, localRejoinFile(disk, dir).path, record);
+}
+
 export interface RejoinFileWriterOptions {
   readonly file: RejoinFile | undefined;
   readonly localFile: RejoinFile;

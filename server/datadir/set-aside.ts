@@ -19,6 +19,8 @@ export const setAsideName = "previous";
 const walSetAsideName = "quorate-previous-wal";
 /** An empty file that exists while only part of the data has been moved. */
 const markerName = "setting-aside";
+/** Like {@link markerName}, for data that is being deleted. */
+const discardMarkerName = "discarding";
 /** The directory lock, the rejoin file and the files for TLS belong to the machine, not to the member ID. */
 const keptNames = [
   ...lockFileNames,
@@ -51,31 +53,39 @@ export async function setAside(dirs: DataDirs): Promise<void> {
   await resumeSetAside(dirs);
 }
 
-/** Like {@link setAside}, for data that is still open. The next start moves it. */
-export async function requestSetAside(dirs: DataDirs): Promise<void> {
+/**
+ * Like {@link setAside}, for data that is still open. The next start moves it.
+ *
+ * @param isLearner If a learner's predecessor has set data aside, that data stays, and the learner's is deleted.
+ */
+export async function requestSetAside(dirs: DataDirs, isLearner = false): Promise<void> {
   const { disk, dir } = dirs;
-  await removeSetAside(dirs);
-  await disk.open(join(dir, markerName), "create").close();
+  const isDiscarded = isLearner && disk.list(dir).includes(setAsideName);
+  if (!isDiscarded) await removeSetAside(dirs);
+  await disk.open(join(dir, isDiscarded ? discardMarkerName : markerName), "create").close();
   await disk.syncDir(dir);
 }
 
 /** Completes an interrupted {@link setAside}, if there is one. Call it before anything else reads the directories. */
 export async function resumeSetAside(dirs: DataDirs): Promise<void> {
   const { disk, dir, walDir } = dirs;
-  if (!disk.list(dir).includes(markerName)) return;
+  const marker = disk.list(dir).find((name) => name === markerName || name === discardMarkerName);
+  if (marker === undefined) return;
   const containsWal = (name: string): boolean => `${walDir}${sep}`.startsWith(resolve(dir, name) + sep);
   const isData = (name: string): boolean =>
-    name !== markerName && name !== setAsideName && !keptNames.includes(name) && !containsWal(name);
+    name !== marker && name !== setAsideName && !keptNames.includes(name) && !containsWal(name);
   for (const [root, targetName] of rootsOf(dirs)) {
     const target = join(root, targetName);
     disk.makeDir(target);
     await disk.syncDir(root);
-    const names = disk.list(root).filter((name) => (root === dir ? isData(name) : isWalName(name)));
-    for (const name of names) disk.rename(join(root, name), join(target, name));
+    for (const name of disk.list(root).filter(root === dir ? isData : isWalName)) {
+      if (marker === discardMarkerName) await disk.removeTree(join(root, name));
+      else disk.rename(join(root, name), join(target, name));
+    }
     await disk.syncDir(target);
     await disk.syncDir(root);
   }
-  disk.remove(join(dir, markerName));
+  disk.remove(join(dir, marker));
   await disk.syncDir(dir);
 }
 

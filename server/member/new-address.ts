@@ -1,6 +1,6 @@
 // Replaces a member with managed certificates that has restarted at a new address. It never takes that address under its
 // old ID, because it may be a copy of a member that still votes. It keeps its data until a leader allows the replacement.
-import { findRejoinRecord } from "../bootstrap/rejoin-file.ts";
+import { findRejoinRecord, forgetRegisteredUrls } from "../bootstrap/rejoin-file.ts";
 import { RepairRequiredError } from "../bootstrap/repair.ts";
 import { areSameUrls } from "../core/replica/membership/peer-urls.ts";
 import { bytesForRejoin } from "../core/replica/membership/repair-handler.ts";
@@ -48,7 +48,9 @@ export async function rejoinIfMoved(context: MemberContext, options: MoveOptions
     });
     if (over.signal.aborted || (reason !== undefined && reason === logged)) continue;
     if (reason === undefined) {
-      await requestSetAside({ disk: env.disk, ...dirs });
+      await forgetRegisteredUrls(env.disk, dirs.dir, rejoinFileOf(env, config));
+      const isVoter = core.replica.machine.members.get(options.identity.memberId)?.isLearner === false;
+      await requestSetAside({ disk: env.disk, ...dirs }, !isVoter);
       logger.log("warn", "this member has a new address; rejoining under a new ID");
       throw new RepairRequiredError("this member has a new address; restart it to rejoin under a new ID");
     }

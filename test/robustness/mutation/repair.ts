@@ -44,8 +44,15 @@ export const repairMutants: readonly Mutant[] = [
     name: "repair/move-not-resumed",
     description: "A start after a power loss leaves part of the data set aside, and part in place.",
     file: "server/datadir/set-aside.ts",
-    line: "if (!disk.list(dir).includes(markerName)) return;",
-    broken: "if (!disk.list(dir).includes(markerName) || disk.list(dir).includes(setAsideName)) return;",
+    line: "if (marker === undefined) return;",
+    broken: "if (marker === undefined || disk.list(dir).includes(setAsideName)) return;",
+  },
+  {
+    name: "repair/learner-replaces-voter-data",
+    description: "A learner that moves deletes the data of the voter that it has not replaced yet.",
+    file: "server/datadir/set-aside.ts",
+    line: "const isDiscarded = isLearner && disk.list(dir).includes(setAsideName);",
+    broken: "const isDiscarded = false;",
   },
   {
     name: "repair/granted-without-healthy-quorum",

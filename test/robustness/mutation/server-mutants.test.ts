@@ -40,6 +40,7 @@ const killers: readonly (readonly [mutant: string, file: string, test: string])[
   ["repair/outvoted-by-another-build", "server/core/replica/corruption-checks", "an outvoted member stops only"],
   ["repair/outcome-ignores-events", "server/core/replica/corruption-checks", "a follower that applies a write"],
   ["repair/two-at-once", "server/core/replica/repair-handler", "a repair is granted to one"],
+  ["repair/learner-replaces-voter-data", "server/member/repair", "a power loss at any step"],
   ["repair/move-not-resumed", "server/member/repair", "a power loss at any step"],
   ["storage/commit-failure-ignored", "server/core/storage/generations", "a store rejects writes after a failure"],
   ["storage/copy-truncates-values", "server/core/storage/generations", "defragmentation copies every row"],

@@ -75,6 +75,22 @@ test("each member rejoins at a new address under a new ID, with or without its d
   }
 });
 
+test("a member that has run with the new URL in its flags rejoins once, when the old one stops working", async () => {
+  await using cluster = new ManagedCluster();
+  const [, , third] = (await startThree(cluster)).nodes;
+  const nextUrl = await newUrl();
+  await cluster.stop(third);
+  setUrls(third, third.peerUrl, nextUrl);
+  await cluster.start(third);
+  const file = localRejoinFile(systemDisk, join(third.dataDir, "member"));
+  await waitFor("both URLs are recorded", () => readRejoinFile(file)?.own !== undefined);
+  await cluster.stop(third);
+  setUrls(third, nextUrl);
+  await untilVoter(await cluster.start(third, AbortSignal.timeout(60_000)));
+  assert.deepEqual(third.member!.replica.machine.members.get(third.member!.memberId)?.peerUrls, [nextUrl]);
+  assert.equal(cluster.log.filter((line) => line.includes("rejoining under a new ID")).length, 1);
+});
+
 test("a member keeps its data and its ID while it cannot be replaced", async (t) => {
   await using cluster = new ManagedCluster();
   const { nodes } = await startThree(cluster);

@@ -132,10 +132,13 @@ export class JoinHandler {
 
   /** A member sets its data aside after this check, so it covers everything that could keep it from joining. */
   async #checkMove(request: JoinRequest): Promise<NewMemberResponse> {
-    const { autopilot, checkPeerUrls, isReachable } = this.#options;
+    const { replica, autopilot, checkPeerUrls, isReachable } = this.#options;
+    const { members, settings } = replica.machine;
     const { memberId, peerUrls } = request;
     if (this.#movedMember(request)?.id !== memberId)
       return wait("its rejoin credential is not valid for a move; run `quorate doctor` on another member");
+    if (members.get(memberId)?.isLearner && settings.get(joinerSetting(memberId)) === undefined)
+      return wait("it was added as a learner, and its replacement would vote; run `quorate doctor` on another member");
     const problem = await checkPeerUrls(peerUrls);
     if (problem !== undefined) return wait(problem);
     if (!(await Promise.all(peerUrls.map(isReachable!))).includes(true))
