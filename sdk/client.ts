@@ -375,7 +375,8 @@ export class Client
 
   /** @internal Says for each endpoint why it is not connected. Unlike {@link inspect}, it visits no watch or lease. */
   get connectionFailures(): readonly string[] {
-    return this.#pool.endpoints.map(
+    const { endpoints, fallbacks } = this.#pool;
+    return [...endpoints, ...fallbacks.filter(({ lastFailure }) => lastFailure !== undefined)].map(
       ({ address, lastFailure }) => lastFailure?.message ?? `no response from ${address.url}`,
     );
   }

@@ -80,8 +80,8 @@ export async function joinIfNeeded(options: JoinOptions): Promise<JoinedCluster 
   const { name, initialCluster, initialClusterState, initialSnapshot } = config;
   const setAside = describeSetAside(disk, dir);
   // A new cluster would delete that data, which may be the last copy.
-  if (setAside !== undefined && record === undefined)
-    throw new StartError(`failed to rejoin the cluster: the rejoin file is missing. ${setAside}`);
+  if (setAside !== undefined && record === undefined && config.join === undefined)
+    throw new StartError(`failed to rejoin the cluster: the rejoin file is missing; start with --join. ${setAside}`);
   if (config.join === undefined && record === undefined) {
     const obstacle = initialClusterState === "new" ? await options.findBootstrapObstacle?.() : undefined;
     if (obstacle !== undefined) throw new StartError(`failed to bootstrap a cluster: ${obstacle}`);
@@ -95,7 +95,8 @@ export async function joinIfNeeded(options: JoinOptions): Promise<JoinedCluster 
     );
   }
   const isListed = initialCluster.length > 1 && initialCluster.some((member) => member.name === name);
-  let mayBootstrap = isListed && (initialClusterState === "new" || isRestoring) && record === undefined;
+  const isNew = record === undefined && setAside === undefined;
+  let mayBootstrap = isListed && (initialClusterState === "new" || isRestoring) && isNew;
   // A caller with another token has other IDs. Confirming it would let two clusters bootstrap at the same URLs.
   const initialIds = initialCluster.map(({ peerUrls }) => memberIdOf(peerUrls, bootstrapTokenOf(config)));
   const close = await options.listen(({ kind, memberId }) =>
@@ -214,12 +215,15 @@ export class Joiner {
 
   /** Waits until the leader grants the repair of the member in the record. Resolves to the reason if it never will. */
   async requestRepair(freeBytes: () => number): Promise<string | undefined> {
+    const { clock } = this.#options;
     const request = this.#requestOf(BigInt(`0x${this.#record?.memberId}`));
+    const lateMs = clock.nowMs() + reminderMs;
     for (;;) {
       const response = await this.#sendToLeader({ ...request, kind: "repair", freeBytes: freeBytes() });
       if (response.kind === "granted") return undefined;
       if (response.kind !== "wait") return "reason" in response ? response.reason : "it was removed from the cluster";
-      await this.#wait(response.reason, retryMs, "waiting to repair this corrupt member", this.#record?.remedy);
+      const advice = clock.nowMs() < lateMs ? "A repair normally needs no command." : this.#record?.remedy;
+      await this.#wait(response.reason, retryMs, "waiting to repair this corrupt member", advice);
     }
   }
 

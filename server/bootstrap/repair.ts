@@ -42,14 +42,13 @@ export async function repairIfNeeded(options: JoinerOptions & DataDirs): Promise
   const fields = { "local-member-id": record.memberId, error: corruption };
   logger.log("error", "this member's data is corrupt; asking the cluster to repair it", fields);
   const advice =
-    "Its data is unchanged. If a majority of the members is corrupt or lost, restore a backup, or start the most " +
+    `Its data is unchanged. To replace this member yourself, ${replacementAdvice}. ` +
+    "If a majority of the members is corrupt or lost, restore a backup, or start the most " +
     `recent intact member with --force-new-cluster. To start this member as it is, delete ${quarantinePathOf(dir)}.`;
   const freeBytes = (): number => Math.min(disk.freeBytes(dir), disk.freeBytes(walDir));
   const rejection = await new Joiner(options, { ...record, remedy: advice }).requestRepair(freeBytes);
-  if (rejection !== undefined) {
-    const remedy = `To replace this member, ${replacementAdvice}. ${advice}`;
-    throw new StartError(`failed to repair this member (${corruption}): ${rejection}. ${remedy}`);
-  }
+  if (rejection !== undefined)
+    throw new StartError(`failed to repair this member (${corruption}): ${rejection}. ${advice}`);
   await setAside(options);
   const path = join(dir, setAsideName);
   logger.log("warn", "set the corrupt data aside; rejoining the cluster", {

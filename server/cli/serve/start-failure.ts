@@ -19,7 +19,8 @@ export interface StartFailure {
 }
 
 const restore =
-  "No data was modified or truncated. Restore the data directory from a backup, or move it aside and start with an empty one.";
+  "No data was modified or truncated. If the other members have a quorum, remove this one and add it again. Otherwise " +
+  "move the data directory aside, and restore a backup with `quorate snapshot restore`.";
 
 /** Describes any error thrown while starting or running a member. */
 export function explainFailure(error: unknown, config: MemberConfig): StartFailure {

@@ -106,7 +106,7 @@ export const messagesZh = {
     "{url} 上的成员正在运行，但拒绝了本客户端：{reason}。请用 --cert 和 --key 提供有效的客户端证书。",
   "cluster.unreachable": "无法从任何成员获取成员列表：{reason}",
   "member.dead":
-    "无法通过 {endpoint} 访问 {member}：{reason}。请启动它。如果它随即退出，其日志会给出原因。如果它的地址已变更，请重启它并再次运行 doctor。",
+    "无法通过 {endpoint} 访问 {member}：{reason}。如果它已停止，请启动它。如果它随即退出或仍在运行（例如正在修复），其日志会给出原因。如果它的地址已变更，请重启它并再次运行 doctor。",
   "member.moved":
     "{member} 正在 {urls} 运行，但其他成员连接的是 {registered}。如果它的地址已变更，请运行此命令。如果该进程使用的是成员磁盘的副本，请改为停止它：副本可能丢失已确认的写入。",
   "member.movedAlone":
@@ -189,7 +189,8 @@ export const messagesZh = {
     "{member} 的数据已损坏（CORRUPT 警报），无法写入。请运行此命令，然后使用空的数据目录和该命令输出的 --join、--token 参数启动该成员。",
   "store.repaired": "{member} 的数据曾损坏，集群已于 {time} 开始修复。请检查该机器的磁盘和内存；其日志记录了原因。",
   "store.corruptRemoved": "已移除成员 {member} 的 CORRUPT 警报仍在阻止写入。请解除该警报。",
-  "store.diverged": "CORRUPT 警报正在阻止写入，且无法确认多数成员的数据完好。请比较它们的哈希值，并从备份恢复集群。",
+  "store.diverged":
+    "CORRUPT 警报正在阻止写入，且无法确认多数成员的数据完好。请使用 `quorate snapshot restore` 恢复备份，或使用 --force-new-cluster 启动一个数据完好的成员。",
   "schedule.blocked":
     "定时任务 {name} 的一次运行已在 {who} 上持续 {runningSeconds}，阻塞了下一次运行。如果它已挂起，请重启该进程并设置 runTimeout。",
   "schedule.slow":

@@ -114,7 +114,7 @@ export const texts = {
     "The member at {url} is running, but rejected this client: {reason}. Pass a valid client certificate with --cert and --key.",
   "cluster.unreachable": "Failed to list the members: {reason}",
   "member.dead":
-    "{member} is unreachable at {endpoint}: {reason}. Start it. If it exits, its log gives the cause. If its address has changed, restart it and run doctor again.",
+    "{member} is unreachable at {endpoint}: {reason}. Start it if it has stopped. If it exits or is still running, as during a repair, its log gives the cause. If its address has changed, restart it and run doctor again.",
   "member.moved":
     "{member} is running at {urls}, but its peers dial {registered}. If its address has changed, run this command. If that process uses a copy of the member's disk, stop it instead: a copy can lose acknowledged writes.",
   "member.movedAlone":
@@ -211,7 +211,7 @@ export const texts = {
     "The data of {member} was corrupt, and the cluster began to repair it at {time}. Check that machine's disk and memory; its log names the cause.",
   "store.corruptRemoved": "The CORRUPT alarm of the removed member {member} still blocks writes. Disarm it.",
   "store.diverged":
-    "The CORRUPT alarm blocks writes, and no majority of the members is known to be intact. Compare their hashes, and restore the cluster from a backup.",
+    "The CORRUPT alarm blocks writes, and no majority of the members is known to be intact. Restore a backup with `quorate snapshot restore`, or start an intact member with --force-new-cluster.",
   "schedule.blocked":
     "A run of schedule {name} has been in progress on {who} for {runningSeconds} and blocks the next slot. If it hangs, restart that process, set runTimeout, and make the run stop when its signal aborts.",
   "schedule.slow":

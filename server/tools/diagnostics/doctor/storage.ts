@@ -61,19 +61,20 @@ export function checkCorruption({ report }: CheckContext): readonly Finding[] {
   const ids = report.alarms.filter(({ alarm }) => alarm === "CORRUPT").map(({ memberId }) => memberId);
   if (ids.length === 0) return [];
   const corrupt = report.members.filter(({ id }) => ids.includes(id));
-  // The ID 0 means that no majority had the same hash.
-  const hasGoodMajority = !ids.includes("0") && corrupt.length < report.members.length / 2;
+  // The ID 0 means that no majority had the same hash. Of two members, one is named only if it has found the damage itself.
+  const hasIntactCopy = !ids.includes("0") && corrupt.length <= report.members.length / 2;
   const [member] = corrupt;
-  if (hasGoodMajority && member === undefined) {
+  if (hasIntactCopy && member === undefined) {
     const values = { member: ids.join(", ") };
     return [finding("problem", "store.corruptRemoved", values, clusterCommand(report, "alarm disarm"))];
   }
   // `alarm disarm` clears all alarms, so it must follow the removal of the last corrupt member.
   const disarm = corrupt.length === 1 ? "alarm disarm" : undefined;
-  const replacement = hasGoodMajority && member !== undefined ? replacementOf(report, member, disarm) : undefined;
+  const replacement = hasIntactCopy && member !== undefined ? replacementOf(report, member, disarm) : undefined;
   if (member === undefined || replacement === undefined) {
     const endpoints = report.members.flatMap(({ endpoint, isLearner }) => (endpoint && !isLearner ? [endpoint] : []));
-    return [finding("problem", "store.diverged", {}, `quorate endpoint hashkv -w table ${endpointsFlag(endpoints)}`)];
+    const compare = endpoints.length > 1 ? `quorate endpoint hashkv -w table ${endpointsFlag(endpoints)}` : undefined;
+    return [finding("problem", "store.diverged", {}, compare)];
   }
   const { advice, canJoin } = replacement;
   return [finding("problem", canJoin ? "store.corruptRejoin" : "store.corrupt", { member: nameOf(member) }, advice)];

@@ -260,6 +260,12 @@ const cases: readonly (readonly [string, PatientChange, readonly string[], strin
     "quorate member remove a2 && quorate alarm disarm && quorate member add m2 --learner --peer-urls=http://10.0.0.2:2380",
   ],
   [
+    "a corrupt store in a cluster of two",
+    { members: [member(1), member(2)], report: { alarms: [{ memberId: "a2", alarm: "CORRUPT" }] } },
+    ["store.corrupt", "quorum.bare", "quorum.even"],
+    "quorate member remove a2 && quorate alarm disarm && quorate member add m2 --learner --peer-urls=http://10.0.0.2:2380",
+  ],
+  [
     "a corrupt member that is the client's endpoint",
     { report: { alarms: [{ memberId: "a1", alarm: "CORRUPT" }] } },
     ["store.corrupt"],
