@@ -294,7 +294,7 @@ async function buildInDirs(
     context.onFailed,
   );
   await startAndCatchUp(context, opened, fence);
-  if (hasCrashed) await scrubBeforeServing(context, core.replica);
+  if (hasCrashed) await scrubBeforeServing(core.replica);
   await writeClusterRecord(context, credentials.identity);
   await startVersionMonitor(context, opened);
   const { replica } = core;
@@ -423,11 +423,12 @@ function forgetCrashesWhenStable({ env: { disk, clock }, parts }: MemberContext,
 }
 
 /** A corrupt member that the others need for a quorum goes on to serve, with the CORRUPT alarm. */
-async function scrubBeforeServing({ env }: MemberContext, replica: Replica): Promise<void> {
+async function scrubBeforeServing(replica: Replica): Promise<void> {
   const { scrubber, corruption } = replica.maintenance;
   await scrubber.run();
-  // The barrier throws once the member has stopped.
-  for (replica.localBarrier(); corruption.isLeaving; replica.localBarrier()) await sleep(env.clock, 100);
+  await corruption.keepsRunning();
+  // This throws if the member has stopped.
+  replica.localBarrier();
 }
 
 /** Opens the storage engine and divides the memory budget. */

@@ -135,7 +135,7 @@ export async function openMemberCore<T extends Transport>(options: MemberCoreOpt
     () => hub,
     clock,
     logger.child("services/watch-driver"),
-    (error) => replica.maintenance.corruption.report(error),
+    () => replica.maintenance.corruption,
   );
   onOpened(() => watchDriver.close());
   const transport = options.createTransport(() => replica.peerHandler, peerVerifier);

@@ -3,6 +3,7 @@
 // A batch takes milliseconds, and any client can keep replays running. A call needs several iterations and libuv accepts only
 // one connection in each, so other work gets as much time as the last batch took, unless there is none.
 
+import type { CorruptionHandler } from "../core/replica/maintenance/corruption-handler.ts";
 import { CorruptRecordError } from "../core/state/errors.ts";
 import type { WatchHub } from "../core/watch/watch-hub.ts";
 import type { Clock } from "../lib/clock.ts";
@@ -15,18 +16,18 @@ export class WatchDriver {
   readonly #clock: Clock;
   readonly #logger: Logger;
   readonly #hub: () => WatchHub;
-  readonly #onCorruption: (error: CorruptRecordError) => void;
+  readonly #corruption: () => CorruptionHandler;
   #isScheduled = false;
   #isClosed = false;
   /** Until then, the next batch waits for an idle iteration. */
   #yieldUntilMs = 0;
 
   /** @param hub A getter, because the hub is constructed with a reference to {@link WatchDriver.schedule}. */
-  constructor(hub: () => WatchHub, clock: Clock, logger: Logger, onCorruption: (error: CorruptRecordError) => void) {
+  constructor(hub: () => WatchHub, clock: Clock, logger: Logger, corruption: () => CorruptionHandler) {
     this.#hub = hub;
     this.#clock = clock;
     this.#logger = logger;
-    this.#onCorruption = onCorruption;
+    this.#corruption = corruption;
   }
 
   schedule(): void {
@@ -48,17 +49,26 @@ export class WatchDriver {
     try {
       hasMore = this.#hub().catchUp();
     } catch (error) {
-      // Unreadable history must not be skipped. Cancel the unsynced watchers; synced ones are not affected.
-      this.#logger.log("error", "failed to read history; cancelling unsynced watchers", {
-        error: String(error),
-      });
-      this.#hub().cancelUnsynced("etcdserver: corrupt cluster");
-      if (error instanceof CorruptRecordError) this.#onCorruption(error);
+      void this.#onUnreadable(error);
       return;
     }
     const endMs = this.#clock.nowMs();
     this.#yieldUntilMs = endMs + (endMs - startMs);
     if (hasMore) this.schedule();
+  }
+
+  /**
+   * Unreadable history must not be skipped. If the member stops for a repair, its clients resume on another. Otherwise
+   * the unsynced watchers are cancelled; synced ones are not affected.
+   */
+  async #onUnreadable(error: unknown): Promise<void> {
+    // No batch may run meanwhile.
+    this.#isScheduled = true;
+    const isLeaving = error instanceof CorruptRecordError && this.#corruption().report(error);
+    if (isLeaving && !(await this.#corruption().keepsRunning())) return;
+    this.#isScheduled = false;
+    this.#logger.log("error", "failed to read history; cancelling unsynced watchers", { error: String(error) });
+    this.#hub().cancelUnsynced("etcdserver: corrupt cluster");
   }
 
   close(): void {

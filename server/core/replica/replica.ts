@@ -441,8 +441,9 @@ export class Replica {
         this.#readyLoop.schedule();
       },
       onRequest: async (request) => {
+        // Corruption in an apply fails the replica without a report, and a corrupt peer must not rely on this one then.
         if (request.kind === "health")
-          return this.maintenance.corruption.isCorrupt
+          return this.#hasFailed || this.maintenance.corruption.isCorrupt
             ? { kind: "failed", code: "corrupt" }
             : this.health.handleProbe();
         if (request.kind === "snapshot-offer") return this.snapshotter.handleOffer();

@@ -212,3 +212,10 @@ export function toServerError(error: unknown, logger: Logger): ServerError {
   });
   return new ServerError(Status.UNKNOWN, "etcdserver: unexpected error; see the server log");
 }
+
+/** For a member that stops for its repair. Unlike DATA_LOSS, this status makes clients retry a read on another member. */
+export const corruptMemberError = (): ServerError =>
+  new ServerError(
+    Status.UNAVAILABLE,
+    "quorate: failed to read the store: this member's data is corrupt, and it is being repaired; use another member",
+  );

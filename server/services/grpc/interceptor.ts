@@ -15,7 +15,7 @@ import { accessRuleOf } from "../auth/access-table.ts";
 import type { Caller } from "../auth/caller.ts";
 import type { QuotaMonitor } from "../quota/quota-monitor.ts";
 import { classifierOf } from "../quota/request-kinds.ts";
-import { toServerError } from "./errors.ts";
+import { corruptMemberError, toServerError } from "./errors.ts";
 
 export interface InterceptorOptions {
   readonly access: Access;
@@ -26,8 +26,8 @@ export interface InterceptorOptions {
   /** Whether a call to `path` that requires a leader can be served. */
   readonly hasLeader: (path: string) => boolean;
   readonly isLearner: () => boolean;
-  /** Called when a request reads a corrupt record. */
-  readonly onCorruption: (error: CorruptRecordError) => void;
+  /** Called when a request reads a corrupt record. Returns whether the client should use another member. */
+  readonly onCorruption: (error: CorruptRecordError) => boolean;
   readonly electionTimeoutMs: number;
 }
 
@@ -263,7 +263,7 @@ export class Interceptor {
   }
 
   #translate(error: unknown): unknown {
-    if (error instanceof CorruptRecordError) this.#options.onCorruption(error);
+    if (error instanceof CorruptRecordError && this.#options.onCorruption(error)) return corruptMemberError();
     this.#options.quotaMonitor?.onError(error);
     // Pass abort errors through. The transport knows whether the call was cancelled or timed out.
     return isAbortError(error) ? error : toServerError(error, this.#options.logger);

@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { connect } from "../../../sdk/index.ts";
 import { resolveConfig } from "../../../server/cli/serve/resolve-config.ts";
-import { removeSetAside, resumeSetAside, setAside } from "../../../server/datadir/set-aside.ts";
+import { removeSetAside, requestSetAside, resumeSetAside, setAside } from "../../../server/datadir/set-aside.ts";
 import { type Logger, silentLogger } from "../../../server/lib/logger.ts";
 import { createRandom } from "../../../server/lib/random.ts";
 import { type OpenMember, startMember } from "../../../server/server.ts";
@@ -95,6 +95,42 @@ test("a member that finds corruption before it serves is repaired by the same st
   assert.equal(await members[0].replica.maintenance.scrubber.run(), true);
 });
 
+for (const operation of ["read", "watch"] as const) {
+  test(`a ${operation} that meets a corrupt row succeeds on another member`, async (t) => {
+    const specs = await planMembers(tempDir(t), 3);
+    const members = await Promise.all(specs.map((spec) => start(spec, silentLogger)));
+    t.after(() => Promise.all(members.map((member) => member.close())));
+    const value = "a value that is never read";
+    {
+      await using writer = await connect({ endpoints: [specs[0].clientUrl] });
+      await writer.kv.put("key", value);
+    }
+    const { settings } = members[0]!.replica.machine;
+    await waitFor("the member has a credential", () => settings.list("membership/credential/").length === 3);
+    await members[0]!.close();
+    damageValue(specs[0].dataDir);
+    const messages: string[] = [];
+    members[0] = await start(specs[0], loggerTo(messages));
+    const metrics = async () => (await fetch(`${specs[0].clientUrl}/metrics`)).text();
+    await waitFor(
+      "the member has two peers",
+      async () => (await metrics()).match(/^etcd_network_active_peers.* 1$/gm)?.length === 2,
+    );
+    await using client = await connect({ endpoints: [specs[0].clientUrl] });
+    await waitFor("the client knows the others", () => client.inspect().fallbacks.length === 2);
+    if (operation === "read") assert.equal((await client.kv.get("key"))?.value, value);
+    else {
+      await using watch = client.watch("key", { startRevision: 1n });
+      const { value: batch } = await watch[Symbol.asyncIterator]().next();
+      assert.deepEqual(
+        batch?.events.map((event) => event.type === "put" && event.kv.value),
+        [value],
+      );
+    }
+    assert(messages.includes("found a corrupt record in the store"));
+  });
+}
+
 test("a member verifies its store before it serves only after three crashes in a row", async (t) => {
   const dataDir = tempDir(t);
   const member = await startLocalMember(dataDir, undefined, [], silentLogger);
@@ -138,6 +174,20 @@ test("a power loss at any step of setting data aside loses no file, and leaves a
     assert(isMoved || seed % 10 < 2, "the marker is durable after two operations");
     for (const path of data)
       assert.deepEqual([has(dirs.disk, path), has(dirs.disk, asideOf(path))], [!isMoved, isMoved], path);
+    if (isMoved) {
+      // The replacement moves before its promotion, and loses power while it deletes its own data.
+      const learnerData = ["/m/identity.json", "/w/000000000002.log"];
+      for (const path of learnerData) await dirs.disk.open(path, "create").close();
+      await requestSetAside(dirs, true);
+      operations = Math.floor(seed / 10);
+      const learner = dirs.disk.copy({ random, schedule });
+      await Promise.race([resumeSetAside({ ...dirs, disk: learner }), new Promise(setImmediate)]);
+      dirs.disk = learner.crash({ random });
+      await resumeSetAside(dirs);
+      for (const path of learnerData) assert(!has(dirs.disk, path), path);
+      for (const path of data) assert(has(dirs.disk, asideOf(path)), path);
+      assert(!has(dirs.disk, asideOf(learnerData[1]!)));
+    }
     assert.equal(await removeSetAside(dirs), isMoved);
     for (const path of kept) assert(has(dirs.disk, path), path);
   }

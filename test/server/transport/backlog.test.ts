@@ -169,7 +169,7 @@ test("watch replays leave half of the time to other work, and take all of an idl
     clock.elapsedMs += 10;
     return true;
   };
-  new WatchDriver(() => ({ catchUp }) as WatchHub, clock, silentLogger, assert.ifError).schedule();
+  new WatchDriver(() => ({ catchUp }) as WatchHub, clock, silentLogger, assert.fail).schedule();
   const batchesIn = (iterations: number, ioMs: number): number =>
     Array.from({ length: iterations }, () => clock.iterate(ioMs)).filter((ms) => ms > 0).length;
   assert.deepEqual([batchesIn(100, 0), batchesIn(100, 1)], [100, 10]);

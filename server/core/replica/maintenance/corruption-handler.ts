@@ -39,6 +39,7 @@ export interface CorruptionHandlerOptions {
 }
 
 const pollMs = 1000;
+const decisionPollMs = 100;
 
 export class CorruptionHandler {
   readonly #options: CorruptionHandlerOptions;
@@ -52,20 +53,26 @@ export class CorruptionHandler {
   /**
    * Call for every corrupt row or page that is found. The member stops as soon as the others have a quorum without it.
    * Until then it keeps serving, which is safe because reads are verified, and the CORRUPT alarm blocks writes.
+   *
+   * @returns Whether this member is about to stop, so that its clients should use another.
    */
-  report(error: Error): void {
-    if (this.isCorrupt) return;
-    this.#state = "leaving";
-    this.#handle(error).catch(this.#options.onFailed);
+  report(error: Error): boolean {
+    if (!this.isCorrupt) {
+      this.#state = this.#isQuorum(this.#workingVoters()) ? "leaving" : "needed";
+      this.#handle(error).catch(this.#options.onFailed);
+    }
+    return this.#state === "leaving";
   }
 
   get isCorrupt(): boolean {
     return this.#state !== "intact";
   }
 
-  /** Whether this member is about to stop. */
-  get isLeaving(): boolean {
-    return this.#state === "leaving";
+  /** Waits while this member is about to stop. Resolves with whether it keeps running. */
+  async keepsRunning(): Promise<boolean> {
+    const { clock, signal } = this.#options;
+    while (this.#state === "leaving" && !signal.aborted) await sleep(clock, decisionPollMs, signal);
+    return !signal.aborted;
   }
 
   /** Stops this member at once, because its wrong rows have valid checksums. Returns false if the others need it. */

@@ -94,7 +94,7 @@ export class Maintenance {
       transferLeadership,
       onFailed,
     });
-    const onCorruption = (error: Error): void => this.corruption.report(error);
+    const onCorruption = (error: Error): void => void this.corruption.report(error);
     this.keyHashes = new KeyHashes({ mvcc, clock, metrics, waitForCommandBoundary, onCorruption });
     // On a small volume, the WAL and the copy that defragmentation writes need the other half.
     const capacityBytes = (): number => Math.min(this.#quotaBytes, diskSpace.totalBytes / 2);

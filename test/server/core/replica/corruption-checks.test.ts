@@ -7,6 +7,7 @@ import type { Alarm } from "../../../../server/core/state/command.ts";
 import { encodeKeyValue } from "../../../../server/core/state/mvcc/key-value.ts";
 import { eventRowLength, putEventRow } from "../../../../server/core/state/mvcc/record.ts";
 import { eventKeyOf } from "../../../../server/core/state/mvcc/revision.ts";
+import { CorruptRecordError } from "../../../../server/core/storage/backend.ts";
 import { World, type WorldMember } from "./world.ts";
 
 const quick = {
@@ -207,6 +208,17 @@ test("of two members that find corruption at the same time, at most one stops", 
     assert.equal(await world.value((world.leader as WorldMember).read("k1")), "sound");
     await world.close();
   }
+});
+
+test("a corrupt member stays if another has failed and is still connected", async () => {
+  const { world } = await cluster(withoutKeyHashes);
+  const [failed, corrupt] = world.followers as [WorldMember, WorldMember];
+  failed.replica.fail(new CorruptRecordError("current", "k1"));
+  damage(corrupt);
+  await world.value(corrupt.replica.maintenance.scrubber.run());
+  await world.clock.advance(5000);
+  assert.deepEqual(corrupt.failures, []);
+  await world.close();
 });
 
 test("a leader sends no snapshot with a corrupt row, and finds the rows of long keys intact", async () => {
