@@ -11,5 +11,8 @@ export function seedFromEnvironment(fallback = 1): number {
   return seed;
 }
 
+/** Like {@link seedFromEnvironment}, but the default is random. For damage that may crash a library, which no committed seed may reproduce. */
+export const randomSeed = (): number => seedFromEnvironment(Math.floor(Math.random() * 2 ** 31));
+
 /** Like {@link seedFromEnvironment}, but the default is random in a long run. Short runs stay deterministic. */
-export const searchSeed = (): number => seedFromEnvironment(isLongRun ? Math.floor(Math.random() * 2 ** 31) : 1);
+export const searchSeed = (): number => (isLongRun ? randomSeed() : seedFromEnvironment());

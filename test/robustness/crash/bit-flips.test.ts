@@ -10,7 +10,7 @@ import { createRandom } from "../../../server/lib/random.ts";
 import { systemEnv } from "../../../server/member/system-env.ts";
 import { finish } from "../../server/core/state/finish.ts";
 import { iterations } from "../../support/iterations.ts";
-import { searchSeed } from "../../support/seed.ts";
+import { randomSeed } from "../../support/seed.ts";
 import { tempDir } from "../../support/temp-dir.ts";
 import { openBackend } from "./bit-flips/sample-store.ts";
 import { sweep } from "./bit-flips/sweep.ts";
@@ -34,7 +34,7 @@ test("no flipped bit changes an answer, and the check after repeated crashes fin
   const dir = tempDir(t);
   const copy = join(dir, "copy");
   const counts = new Map<string, number>();
-  await sweep(dir, iterations(300, 3000), createRandom(searchSeed()), async ({ bit, outcome, detail }, damaged) => {
+  await sweep(dir, iterations(300, 3000), createRandom(randomSeed()), async ({ bit, outcome, detail }, damaged) => {
     // A meta page that selects the previous commit yields an older state, which the WAL completes.
     const isInMetaPage = bit < 2 * 8 * damaged.readUInt32LE(48);
     const name = outcome === "wrong" && isInMetaPage ? "older commit" : outcome;

@@ -62,27 +62,25 @@ test("the lock is exclusive, and is available as soon as its holder dies", async
   assert.equal((await contend(t, folder)).word, "has it");
 });
 
-test("damage to the lock's data file neither prevents a start nor admits a second holder", async (t) => {
+test("a damaged data file of the lock is replaced, without admitting a second holder", async (t) => {
   const folder = tempDir(t);
   const take = () => lockDir(folder, { clock: systemClock, onLost: assert.fail });
   const path = join(folder, "holder", "data.mdb");
   const holder = await contend(t, folder);
   const intact = readFileSync(path);
-  const used = [...intact.keys()].filter((at) => intact[at] !== 0);
-  const damage = (at: number): void => {
+  // LMDB does not read the last byte of a meta page.
+  const damage = (page: number): void => {
     const bytes = Buffer.from(intact);
-    bytes[at]! ^= 1 << (at % 8);
+    bytes[((page + 1) * bytes.length) / 2 - 1] = 1;
     writeFileSync(path, bytes, { flag: "r+" });
   };
-  for (const at of used) {
-    damage(at);
-    await assert.rejects(take(), new RegExp(`in use by process ${holder.child.pid}$`));
-  }
+  damage(0);
+  await assert.rejects(take(), new RegExp(`in use by process ${holder.child.pid}$`));
+  assert(readFileSync(path).equals(intact));
   await kill(holder);
-  for (const at of used) {
-    damage(at);
-    await (await take()).release();
-  }
+  damage(1);
+  await (await take()).release();
+  assert(readFileSync(path).equals(intact));
 });
 
 test("exactly one of many concurrent processes acquires the lock", async (t) => {

@@ -9,13 +9,13 @@ import { currentGeneration } from "../../../server/core/storage/generations.ts";
 import { segmentDataStart } from "../../../server/core/wal/segment.ts";
 import { createRandom } from "../../../server/lib/random.ts";
 import { iterations } from "../../support/iterations.ts";
-import { searchSeed } from "../../support/seed.ts";
+import { randomSeed } from "../../support/seed.ts";
 import { readyText } from "../../support/server-under-test.ts";
 import { tempDir } from "../../support/temp-dir.ts";
 import { waitFor } from "../../support/wait.ts";
 import { RepairCluster, sampleKeys, sampleValueOf } from "./repair-cluster.ts";
 
-const random = createRandom(searchSeed());
+const random = createRandom(randomSeed());
 
 function flip(path: string, offsets: readonly number[]): void {
   const [bytes, mask] = [readFileSync(path), 1 << random.below(8)];
