@@ -23,10 +23,12 @@ export interface ClientSetup {
 
 const { managed, own }: ClientSetup = JSON.parse(process.argv[2]!);
 const logger = { debug() {}, info() {}, warn() {}, error() {} };
+// Both sides run without the optimizing compiler, so 16 handshakes at once can take seconds.
 const options = {
   endpoints: managed.url,
   tls: managed.tls,
   logger,
+  connectTimeout: "30s",
   requestTimeout: "30s",
   liveness: { probeAfter: "15s", deadAfter: "30s" },
 } satisfies ClientOptions;
@@ -63,7 +65,7 @@ const cases: Record<string, readonly [count: number, run: Operation, cache?: Cas
   ],
   "client that does not trust the member": [
     30,
-    () => assert.rejects(connectAndClose({ endpoints: own.clientUrl }), /certificate/),
+    () => assert.rejects(connectAndClose({ endpoints: own.clientUrl, connectTimeout: "5s" }), /certificate/),
   ],
   "get of a new key": [1000, (id) => client.kv.get(`k${id}`)],
   "denied put": [500, (id) => assert.rejects(guest.kv.put(`k${id}`, ""), { code: "PERMISSION_DENIED" })],

@@ -24,8 +24,8 @@ export interface Case {
 
 /** What a round may retain. It is the noise of the measurement, so a case resolves this much divided by its `count`. */
 export const maxRoundBytes = 24 * 1024;
-/** Code is compiled and bounded tables fill during the first rounds, whereas a leak continues. */
-const maxRounds = 8;
+/** Code is compiled, bounded tables fill and pooled connections come and go in some rounds, whereas a leak is in all. */
+const maxRounds = 20;
 
 let nextId = 0;
 
