@@ -9,7 +9,7 @@ import type { OwnershipLostError } from "./errors.ts";
  * @experimental
  */
 export interface RecipeDiagnostics {
-  /** Published when a lock or leadership is acquired, released or lost, or an attempt fails. */
+  /** Published when a lock, leadership or shard is acquired, released or lost, or an attempt fails. */
   "quorate:ownership": {
     readonly kind: OwnershipLostError["kind"];
     readonly event: "held" | "failed" | "released" | "lost";
@@ -77,7 +77,7 @@ export interface RecipeDiagnostics {
   };
   /** Published when a job, a queue handler or a callback of a configuration does not make progress. */
   "quorate:job": {
-    readonly kind: "schedule" | "singleton" | "once" | "queue" | "topic" | "config";
+    readonly kind: "schedule" | "singleton" | "shard" | "once" | "queue" | "topic" | "config";
     /**
      * `slow`: a run without a `runTimeout` takes long. `timeout`: a run exceeded its `runTimeout`. `stuck`: a run continues
      * although its signal has aborted. `skipped`: slots of a schedule were not run. `waiting`: an item of a queue has

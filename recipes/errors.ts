@@ -52,7 +52,7 @@ export type OwnershipLostReason = OwnershipLostError["reason"];
 export type OwnershipKind = OwnershipLostError["kind"];
 
 /**
- * A leadership (`LEADERSHIP_LOST`), or a lock, permit, barrier handle or queue item (`LOCK_LOST`), is no longer held. Also
+ * A leadership (`LEADERSHIP_LOST`), or a lock, permit, barrier handle, queue item or shard (`LOCK_LOST`), is no longer held. Also
  * used as the abort reason of its `signal`. `outcome` is `unknown` if a callback was running under it.
  */
 export class OwnershipLostError extends QuorateError {
@@ -62,7 +62,7 @@ export class OwnershipLostError extends QuorateError {
 
   override readonly name = "OwnershipLostError";
   /** What was held. */
-  readonly kind: "lock" | "read lock" | "write lock" | "permit" | "barrier" | "queue item" | "election";
+  readonly kind: "lock" | "read lock" | "write lock" | "permit" | "barrier" | "queue item" | "shard" | "election";
   /** Name of the lock or election. */
   readonly subject: string;
   /** Fencing token of the ownership that ended. */
@@ -106,6 +106,7 @@ const owned: { readonly [K in OwnershipKind]: string } = {
   permit: "permit of semaphore",
   barrier: "handle of barrier",
   "queue item": "queue item",
+  shard: "shard",
   election: "leadership of election",
 };
 

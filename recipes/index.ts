@@ -61,6 +61,9 @@ export type {
   RollbackOptions,
   RolloutOptions,
 } from "./experimental/releases/release-types.ts";
+export { type ShardMap, type ShardMapOptions, type ShardOwner, watchShards } from "./experimental/shards/shard-map.ts";
+export { type ShardContext, ShardStopError } from "./experimental/shards/shard-run.ts";
+export { type Shards, type ShardsOptions, startShards } from "./experimental/shards/shards.ts";
 export { collectMetrics } from "./experimental/telemetry/metrics.ts";
 export { traceSpans } from "./experimental/telemetry/tracing.ts";
 export { Topic, type TopicOptions } from "./experimental/topic/topic.ts";

@@ -63,7 +63,7 @@ export type ErrorCode =
   | "LEASE_EXISTS"
   /** The lease does not exist. */
   | "LEASE_NOT_FOUND"
-  /** The lock, permit, barrier handle or queue item is no longer held. */
+  /** The lock, permit, barrier handle, queue item or shard is no longer held. */
   | "LOCK_LOST"
   /** The key, user, role, member or configuration release does not exist. */
   | "NOT_FOUND"

@@ -16,12 +16,12 @@ import type { OwnershipLostError } from "../errors.ts";
 
 type Ops = readonly Op<unknown>[];
 
-/** A held lock or leadership. */
+/** A held lock, leadership or shard. */
 interface Owner {
   readonly key: string;
-  readonly entry: { readonly createRevision: bigint };
+  isOwnKey(stored: KeyInfo | undefined): boolean;
   ifOwner(): Compare;
-  onCommitted(): void;
+  onCommitted?(): void;
   markNotFound(): OwnershipLostError;
 }
 
@@ -46,7 +46,7 @@ export async function commitGuarded<Then extends Ops, Else extends Ops>(
       .then(txn.asOp())
       .else(...ownKeys)
       .commit(options);
-    for (const owner of owners) owner.onCommitted();
+    for (const owner of owners) owner.onCommitted?.();
     if (result.succeeded) return result.responses[0];
     throwIfAnyLost(owners, result.responses);
     throw new QuorateError("INTERNAL", "failed to commit: the ownership check failed although all locks are held");
@@ -56,7 +56,7 @@ export async function commitGuarded<Then extends Ops, Else extends Ops>(
     .then(...success)
     .else(...ownKeys, ...failure)
     .commit(options);
-  for (const owner of owners) owner.onCommitted();
+  for (const owner of owners) owner.onCommitted?.();
   if (result.succeeded) return result as unknown as TxnResult<Then, Else>;
   throwIfAnyLost(owners, result.responses.slice(0, owners.length) as readonly (readonly KeyInfo[])[]);
   return { ...result, responses: result.responses.slice(owners.length) } as unknown as TxnResult<Then, Else>;
@@ -80,7 +80,7 @@ function partsOf(txn: Txn<Ops, Ops>): Txn["parts"] {
 
 /** `stored` has the key of each owner, as read by the transaction that failed. */
 function throwIfAnyLost(owners: readonly Owner[], stored: readonly (readonly KeyInfo[])[]): void {
-  const lost = owners.filter(({ entry }, index) => stored[index]?.[0]?.createRevision !== entry.createRevision);
+  const lost = owners.filter((owner, index) => !owner.isOwnKey(stored[index]?.[0]));
   const [error] = lost.map((owner) => owner.markNotFound());
   if (error !== undefined) throw error;
 }

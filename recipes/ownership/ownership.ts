@@ -6,6 +6,7 @@ import {
   type Client,
   ClosedError,
   type Compare,
+  type KeyInfo,
   type Op,
   op,
   type Txn,
@@ -146,6 +147,11 @@ export abstract class Ownership implements AsyncDisposable {
   ifOwner(): Compare {
     this.#pendingCommits++;
     return this.entry.isOwn();
+  }
+
+  /** @internal */
+  isOwnKey(stored: KeyInfo | undefined): boolean {
+    return stored?.createRevision === this.entry.createRevision;
   }
 
   /** @internal Reports that a txn with the condition {@link ifOwner} was sent once and has its response. */
@@ -313,7 +319,7 @@ export abstract class Ownership implements AsyncDisposable {
   /** Returns a revision at which the key had its original create revision, or `undefined` if it is gone. */
   async #revisionWhereOwned(signal: AbortSignal): Promise<bigint | undefined> {
     const { responses, revision } = await this.client.txn().then(op.keys(this.key)).commit({ signal });
-    return responses[0]?.[0]?.createRevision === this.entry.createRevision ? revision : undefined;
+    return this.isOwnKey(responses[0]?.[0]) ? revision : undefined;
   }
 
   #publish(event: "released" | "lost"): void {

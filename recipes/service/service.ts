@@ -246,7 +246,7 @@ export class QuorateService<T = unknown>
   /**
    * Adds something that takes on work and that the client does not know of, such as a second server or a Kafka consumer.
    * At shutdown, it finishes its work in flight while the resources and the client are still open. The client's own
-   * queue consumers, schedules and singletons need not be added.
+   * queue consumers, schedules, singletons and shards need not be added.
    *
    * @throws {InvalidArgumentError} `worker` is not {@link Stoppable}.
    * @throws {ClosedError} The shutdown has started.

@@ -22,7 +22,7 @@ export interface Callback {
   interrupt(reason: Error): void;
 }
 
-/** A singleton, schedule, queue consumer or health checker. */
+/** A singleton, schedule, member of shards, queue consumer or health checker. */
 export interface Job {
   readonly label: string;
   /** Takes no more work and waits for the work in flight, until `limit` aborts. Resolves with whether that finished. */

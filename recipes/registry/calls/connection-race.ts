@@ -65,7 +65,7 @@ export interface ConnectionGate {
   connected(abandon: () => void): boolean;
 }
 
-export interface Call<A extends Attempt> {
+export interface Call<A extends Attempt, Endpoint = ServiceEndpoint> {
   /** Whether the call may be executed twice, and its request can be sent again. */
   readonly isRepeatable: boolean;
   /** Whether a repeatable call may also run on two instances at once. */
@@ -78,7 +78,7 @@ export interface Call<A extends Attempt> {
   readonly signal: AbortSignal | undefined;
   /** For a call that keeps waiting: after how long without a response its instance is suspected of being frozen. */
   readonly suspectAfterMs?: number | undefined;
-  attempt(endpoint: ServiceEndpoint, gate: ConnectionGate): Promise<A>;
+  attempt(endpoint: Endpoint, gate: ConnectionGate): Promise<A>;
 }
 
 export interface RaceOptions {

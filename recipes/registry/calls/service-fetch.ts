@@ -11,8 +11,8 @@ import { type RequestDiagnostics, requestChannel } from "../../diagnostics.ts";
 import { reasonOf } from "../../errors.ts";
 import { httpVerdict } from "../resolver/outlier-detection.ts";
 import { httpPushback, type Pushback } from "../resolver/pushback.ts";
-import type { Attempt, AttemptEnd } from "./connection-race.ts";
-import { destinationOf, formatDestination } from "./destination.ts";
+import type { Attempt, AttemptEnd, Call } from "./connection-race.ts";
+import { destinationOf, formatDestination, type Target } from "./destination.ts";
 import { FetchError } from "./fetch-error.ts";
 import { intentOf } from "./intended-instance.ts";
 import { readAhead, StreamedBody } from "./request-body.ts";
@@ -85,7 +85,7 @@ const idempotentMethods = [...safeMethods, "PUT", "DELETE"];
 const maxRedirects = 20;
 
 export function createServiceFetch(createResolver: ResolverFactory, options: FetchOptions): ServiceFetch {
-  const client = new FetchClient(createResolver, options);
+  const client = new FetchClient(options, (policy) => new ServiceCallers(createResolver, policy, options));
   const close = (): Promise<void> => client.close();
   const call = (input: string | URL | Request, init?: ServiceRequestInit) => client.fetch(input, init);
   return Object.assign(call, { close, [Symbol.asyncDispose]: close });
@@ -98,20 +98,25 @@ interface HttpAttempt extends Attempt {
   readonly number: number;
 }
 
-class FetchClient {
+/** Decides where the requests for a host name are attempted. */
+interface Callers extends Pick<ServiceCallers, "serviceHosts" | "isClosed" | "serviceOf" | "close"> {
+  get(service: string): { run<A extends Attempt>(call: Call<A, Target>): Promise<A> };
+}
+
+export class FetchClient {
   readonly #policy: CallPolicy;
   readonly #isExternal: (url: URL) => boolean;
   readonly #transport: Transport;
   /** Captured, so that the program can replace the global function with this one. */
   readonly #globalFetch = globalThis.fetch;
-  readonly #callers: ServiceCallers;
+  readonly #callers: Callers;
 
-  constructor(createResolver: ResolverFactory, options: FetchOptions) {
+  constructor(options: FetchOptions, createCallers: (policy: CallPolicy) => Callers) {
     const names = ["namePrefix", "serviceHosts", "externalHosts", "tls", "maxServices", ...serviceCallOptionNames];
     checkOptions(options, names, "createFetch");
     const { externalHosts = [] } = options;
     this.#policy = toCallPolicy(options);
-    this.#callers = new ServiceCallers(createResolver, this.#policy, options);
+    this.#callers = createCallers(this.#policy);
     const hosts = typeof externalHosts === "function" ? [] : externalHosts.map(checkedHost);
     this.#isExternal = typeof externalHosts === "function" ? externalHosts : (url) => hosts.includes(url.hostname);
     this.#transport = new Transport(options.tls);
@@ -255,7 +260,7 @@ class FetchClient {
       const reason = `attempt ${last.number}, to ${address}: ${reasonOf(exchange.error)}${remedy}`;
       throw new FetchError(code, url, reason, isSent, exchange.error);
     } catch (cause) {
-      const hasOwnCode = cause instanceof QuorateError && (cause.code === "NO_INSTANCES" || cause.code === "STALE");
+      const hasOwnCode = cause instanceof QuorateError && ["NO_INSTANCES", "STALE", "NOT_FOUND"].includes(cause.code);
       const code = hasOwnCode ? cause.code : "RESOLVE_FAILED";
       const failure = attempts > 0 ? cause : new FetchError(code, url, reasonOf(cause), isSent, cause);
       const error = signal?.aborted ? signal.reason : failure;

@@ -1,0 +1,44 @@
+// Divides the shards among the members. Every member computes this from its own view, without a coordinator. Only an owner
+// key gives the right to run a task, so members with different views lose time, but never safety.
+
+import type { ShardState } from "./layout.ts";
+
+export interface Assignment {
+  /** How many shards the member should own. */
+  readonly quota: number;
+  /** The free shards that it should claim. */
+  readonly claims: readonly string[];
+  /** The number of members above their quota, per member below it. */
+  readonly sendersPerReceiver: number;
+}
+
+/**
+ * Claims and releases that follow an assignment do not change the rest of it, so members whose views lag by a few
+ * revisions still claim different shards.
+ */
+export function assign(
+  { ids, members, owners }: Pick<ShardState, "ids" | "members" | "owners">,
+  self: string,
+): Assignment {
+  const counts = new Map<string | undefined, number>();
+  const free: string[] = [];
+  for (const id of ids) {
+    const owner = owners.get(id);
+    if (owner === undefined) free.push(id);
+    else counts.set(owner.member, (counts.get(owner.member) ?? 0) + 1);
+  }
+  free.sort();
+  const base = Math.floor(ids.size / members.size);
+  // The remainder stays with the members that have it. Otherwise it goes to the newest, which a deploy does not replace.
+  const shares = [...members]
+    .map(([member, { createRevision }]) => ({ member, createRevision, count: counts.get(member) ?? 0 }))
+    .sort((a, b) => Number(b.count > base) - Number(a.count > base) || Number(b.createRevision - a.createRevision))
+    .map(({ member, count }, rank) => {
+      const quota = rank < ids.size % members.size ? base + 1 : base;
+      return { member, quota, excess: count - quota, claims: free.splice(0, Math.max(0, quota - count)) };
+    });
+  const { quota = 0, claims = [] } = shares.find(({ member }) => member === self) ?? {};
+  const senders = shares.filter(({ excess }) => excess > 0).length;
+  const receivers = shares.filter(({ excess }) => excess < 0).length;
+  return { quota, claims, sendersPerReceiver: senders / Math.max(1, receivers) };
+}

@@ -1,0 +1,159 @@
+// One call of the task, under one token.
+
+import { type CallOptions, compare, type KeyInfo, type Op, QuorateError, type Txn } from "../../../sdk/index.ts";
+import { onAbort } from "../../../sdk/internal/abort.ts";
+import { brand } from "../../../sdk/internal/copies.ts";
+import type { Warn } from "../../../sdk/internal/warn.ts";
+import { createDeadlineSignal } from "../../../sdk/internal.ts";
+import { type OwnershipDiagnostics, ownershipChannel } from "../../diagnostics.ts";
+import { OwnershipLostError, type OwnershipLostReason } from "../../errors.ts";
+import { RunMonitor } from "../../internal/run-monitor.ts";
+import { commitGuarded } from "../../ownership/guarded-commit.ts";
+import type { Ownership } from "../../ownership/ownership.ts";
+import type { Session } from "../../session/session.ts";
+import { isCausedByAbort } from "../jobs/singleton.ts";
+import { shardKey } from "./layout.ts";
+
+/**
+ * The argument of the task passed to {@link startShards}. Its properties can be destructured.
+ *
+ * @experimental
+ */
+export interface ShardContext {
+  /** The shard's ID. With a fixed count, it is a decimal number from `"0"`. */
+  readonly id: string;
+  /** Fencing token. It increases with every task of this shard, including a restart in the same process. */
+  readonly token: bigint;
+  /**
+   * Aborts when the task must return. After a {@link ShardStopError}, the task owns the shard until it has returned. After
+   * an {@link OwnershipLostError}, another member may already run it. Reading `aborted` checks the session deadline first.
+   */
+  readonly signal: AbortSignal;
+  /**
+   * Commits a transaction only if this task still owns the shard, which the server checks.
+   *
+   * @throws {OwnershipLostError} The shard was lost, or the task has returned; nothing was written.
+   */
+  readonly commit: Ownership["commit"];
+}
+
+/**
+ * The abort reason of a task that still owns its shard, and can commit a last checkpoint. Its code is `ABORTED`.
+ *
+ * @experimental
+ */
+export class ShardStopError extends QuorateError {
+  static {
+    brand(ShardStopError, "ShardStopError");
+  }
+
+  override readonly name = "ShardStopError";
+  /** `moving`: another member takes over. `removed`: the shard no longer exists. `closing`: this member is leaving. */
+  readonly reason: "moving" | "removed" | "closing";
+
+  constructor(subject: string, reason: ShardStopError["reason"]) {
+    super("ABORTED", `shard ${subject} ${reason === "removed" ? "was" : "is"} ${reason}`);
+    this.reason = reason;
+  }
+}
+
+export class ShardRun {
+  readonly context: ShardContext;
+  readonly key: string;
+  readonly session: Session;
+  readonly label: string;
+  /** Whether the task has ignored its signal for long enough to be reported. */
+  isStuck = false;
+  readonly #subject: string;
+  readonly #startMs: number;
+  readonly #stopping = createDeadlineSignal(() => this.#check());
+  #lost: OwnershipLostError | undefined;
+
+  constructor(session: Session, name: string, id: string, token: bigint) {
+    this.key = shardKey(name, "owners", id);
+    this.session = session;
+    this.#subject = `${name}/${id}`;
+    this.label = `shard ${this.#subject}`;
+    this.#startMs = session.client.clock.nowMs();
+    this.context = { id, token, signal: this.#stopping.signal, commit: (txn, options) => this.#commit(txn, options) };
+  }
+
+  /**
+   * Runs `task` such that closing the session, the client or the service waits for it. Resolves with its failure, if any.
+   *
+   * @throws {ClosedError} The client or the service is closing. `task` was not called.
+   */
+  run(task: (shard: ShardContext) => unknown, warn: Warn, onStuck: () => void) {
+    const { client, id: leaseId, ended } = this.session;
+    const { signal } = this.context;
+    const { label } = this;
+    const callback = { label, leaseId, isLeadership: true, interrupt: () => this.stop("closing") };
+    return client.work.run(callback, async (): Promise<{ readonly error: unknown } | undefined> => {
+      const limits = { timeoutMs: Number.POSITIVE_INFINITY, slowMs: Number.POSITIVE_INFINITY };
+      const { clock } = client;
+      using monitor = new RunMonitor({ clock, kind: "shard", name: this.#subject, subject: label, ...limits, warn });
+      void monitor.stuck.then(() => {
+        this.isStuck = true;
+        onStuck();
+      });
+      this.#publish("held");
+      const listeners = [onAbort(signal, () => monitor.onAborted()), onAbort(ended, () => this.#check())];
+      try {
+        await task(this.context);
+        return undefined;
+      } catch (error) {
+        return isCausedByAbort(signal, error) ? undefined : { error };
+      } finally {
+        for (const remove of listeners) remove();
+        this.#end("released");
+      }
+    });
+  }
+
+  /** Asks the task to return. It keeps the shard until then. */
+  stop(reason: ShardStopError["reason"]): void {
+    if (!this.context.signal.aborted) this.#stopping.abort(new ShardStopError(this.#subject, reason));
+  }
+
+  ifOwner() {
+    return compare(this.key).modRevision("==", this.context.token);
+  }
+
+  isOwnKey(stored: Pick<KeyInfo, "modRevision"> | undefined): boolean {
+    return stored?.modRevision === this.context.token;
+  }
+
+  /** Ends the ownership, because the key is gone or was overwritten. */
+  markNotFound(): OwnershipLostError {
+    this.#check();
+    if (this.#lost === undefined) void this.session.verifyLease();
+    return this.#end("deleted");
+  }
+
+  async #commit<Then extends readonly Op<unknown>[], Else extends readonly Op<unknown>[]>(
+    txn: Txn<Then, Else>,
+    options: CallOptions = {},
+  ) {
+    this.#check();
+    if (this.#lost !== undefined) throw this.#lost;
+    return commitGuarded(this.session.client, [this], txn, options);
+  }
+
+  #check(): void {
+    if (this.session.lost !== undefined) this.#end("session", this.session.lost);
+  }
+
+  #end(reason: OwnershipLostReason, cause?: unknown): OwnershipLostError {
+    if (this.#lost !== undefined) return this.#lost;
+    this.#lost = new OwnershipLostError("shard", this.#subject, this.context.token, reason, { cause });
+    this.#stopping.abort(this.#lost);
+    this.#publish(reason === "released" ? "released" : "lost");
+    return this.#lost;
+  }
+
+  #publish(event: OwnershipDiagnostics["event"]): void {
+    const durationMs = this.session.client.clock.nowMs() - this.#startMs;
+    const { token } = this.context;
+    ownershipChannel.publish({ kind: "shard", event, name: this.#subject, token, durationMs, error: this.#lost });
+  }
+}

@@ -1,0 +1,155 @@
+// Starts and stops the tasks of one process, and decides which keys it claims and releases. Invariants:
+// - A task starts only when the view shows its owner key. The response to a claim may be lost, or arrive before a late one.
+// - A token is spent by the first task that uses it, or when its release is planned. No task starts with a spent token.
+// - An owner key is released or rewritten only while no task uses it.
+// - The pool outlives sessions, so a shard that this process claims again waits for its previous task.
+
+import type { Client } from "../../../sdk/index.ts";
+import { backoffMs } from "../../../sdk/internal/backoff.ts";
+import { assign } from "./assignment.ts";
+import type { ShardState } from "./layout.ts";
+import type { Member, Plan } from "./member.ts";
+import { ShardRun } from "./shard-run.ts";
+
+interface PoolOptions {
+  readonly restartDelayMs: number;
+  readonly rebalanceDelayMs: number;
+  readonly startsPerSecond: number;
+  /** Calls the task, and resolves with whether it has failed. Never rejects. */
+  readonly execute: (run: ShardRun) => Promise<boolean>;
+  /** Called when a task has returned. */
+  readonly onReturn: () => void;
+}
+
+/** A shard that this process owns. */
+interface Slot {
+  readonly id: string;
+  token: bigint;
+  spentToken: bigint;
+  failures: number;
+  restartAtMs: number;
+}
+
+/** Also the time after which a running task counts as healthy, so that its next failure starts a new backoff. */
+const maxRestartDelayMs = 60_000;
+/** The starts of this period may happen at once. */
+const burstMs = 1000;
+const maxReportedStuck = 10;
+
+export class TaskPool {
+  /** The tasks that have not returned, by shard ID. */
+  readonly runs = new Map<string, ShardRun>();
+  /** When the last plan must be made again, even if nothing changes. */
+  replanAtMs = Number.POSITIVE_INFINITY;
+  readonly #client: Client;
+  readonly #name: string;
+  readonly #keys: ShardState;
+  readonly #options: PoolOptions;
+  readonly #slots = new Map<string, Slot>();
+  #members = "";
+  #rebalanceAtMs = 0;
+  /** Until when earlier starts and moves have used up the rate. */
+  #pacedUntilMs = Number.NEGATIVE_INFINITY;
+
+  constructor(client: Client, name: string, keys: ShardState, options: PoolOptions) {
+    this.#client = client;
+    this.#name = name;
+    this.#keys = keys;
+    this.#options = options;
+  }
+
+  /** Starts and stops the tasks that are due, and returns the writes that the view calls for. */
+  plan(member: Member, isLeaving: boolean): Plan {
+    this.replanAtMs = Number.POSITIVE_INFINITY;
+    this.#followView(member);
+    const { ids } = this.#keys;
+    const { quota, claims, sendersPerReceiver } = assign(this.#keys, member.id);
+    const slots = [...this.#slots.values()];
+    const isWanted = ({ id }: Slot): boolean => !isLeaving && ids.has(id);
+    // A task that is stopping counts as moved, or more and more would be stopped while it returns.
+    const active = slots.flatMap(({ id }) => this.runs.get(id) ?? []).filter(({ context }) => !context.signal.aborted);
+    const unused = slots.filter(({ id, token }) => this.runs.get(id)?.context.token !== token);
+    // A shard without a task moves at once, because that interrupts nothing. A member whose key was deleted joins again.
+    const room = member.entry === undefined ? Number.POSITIVE_INFINITY : Math.max(0, quota - active.length);
+    const kept = new Set(unused.filter(isWanted).sort(bySpent).slice(0, room));
+    const released = unused.filter((slot) => !kept.has(slot));
+    for (const slot of released) slot.spentToken = slot.token;
+    for (const run of member.entry === undefined ? [] : active.slice(quota)) {
+      // Together, the senders stop tasks as fast as the receivers start them.
+      if (this.#isDue(this.#rebalanceAtMs) && this.#takeTurn(sendersPerReceiver)) run.stop("moving");
+    }
+    const spent = [...kept].filter(({ token, spentToken }) => token === spentToken);
+    for (const slot of kept) {
+      if (member.session.isClosing || member.session.lost !== undefined) break;
+      const isReady = slot.token !== slot.spentToken && !this.runs.has(slot.id);
+      if (isReady && this.#isDue(slot.restartAtMs) && this.#takeTurn(1)) void this.#run(slot, member);
+    }
+    const stuck = [...this.runs].filter(([, { isStuck }]) => isStuck).map(([id]) => id);
+    return {
+      isLeaving,
+      stuck: stuck.slice(0, maxReportedStuck),
+      claims,
+      releases: released.map(({ id, token }) => [id, token]),
+      rewrites: spent.map(({ id, token, failures }) => [id, token, failures]),
+    };
+  }
+
+  /** Whether the view of the last plan showed an owner key of this process. */
+  get ownsAny(): boolean {
+    return this.#slots.size > 0;
+  }
+
+  #followView(member: Member): void {
+    const { ids, members, owners } = this.#keys;
+    for (const [id, run] of this.runs) {
+      if (!run.isOwnKey(owners.get(id))) run.markNotFound();
+      else if (!ids.has(id)) run.stop("removed");
+    }
+    for (const id of this.#slots.keys()) {
+      const owner = owners.get(id);
+      if (owner === undefined || !member.owns(owner)) this.#slots.delete(id);
+    }
+    for (const [id, owner] of owners) {
+      if (!member.owns(owner)) continue;
+      const slot = this.#slots.get(id) ?? { id, token: 0n, spentToken: 0n, failures: 0, restartAtMs: 0 };
+      slot.token = owner.modRevision;
+      this.#slots.set(id, slot);
+    }
+    const current = String([...members.keys()]);
+    if (current !== this.#members) this.#rebalanceAtMs = this.#client.clock.nowMs() + this.#options.rebalanceDelayMs;
+    this.#members = current;
+  }
+
+  async #run(slot: Slot, { session }: Member): Promise<void> {
+    const { clock, random } = this.#client;
+    const run = new ShardRun(session, this.#name, slot.id, slot.token);
+    const startMs = clock.nowMs();
+    slot.spentToken = slot.token;
+    this.runs.set(slot.id, run);
+    const hasFailed = await this.#options.execute(run);
+    this.runs.delete(slot.id);
+    if (!hasFailed || clock.nowMs() - startMs > maxRestartDelayMs) slot.failures = 0;
+    if (hasFailed) slot.failures += 1;
+    const initialMs = this.#options.restartDelayMs;
+    const backoff = { initialMs, maxMs: Math.max(initialMs, maxRestartDelayMs) };
+    slot.restartAtMs = clock.nowMs() + backoffMs(backoff, Math.max(1, slot.failures), random);
+    this.#options.onReturn();
+  }
+
+  #takeTurn(cost: number): boolean {
+    if (!this.#isDue(this.#pacedUntilMs)) return false;
+    const intervalMs = 1000 / this.#options.startsPerSecond;
+    const fromMs = Math.max(this.#pacedUntilMs, this.#client.clock.nowMs() - burstMs + intervalMs);
+    this.#pacedUntilMs = fromMs + cost * intervalMs;
+    return true;
+  }
+
+  #isDue(atMs: number): boolean {
+    if (atMs <= this.#client.clock.nowMs()) return true;
+    this.replanAtMs = Math.min(this.replanAtMs, atMs);
+    return false;
+  }
+}
+
+/** Shards whose tasks have returned are released first, because they were probably stopped for that. */
+const bySpent = (a: Slot, b: Slot): number => Number(a.token === a.spentToken) - Number(b.token === b.spentToken);
