@@ -19,9 +19,6 @@ export type { Leader, LeaderWatch } from "./election/leader-watch.ts";
 export { OwnershipLostError, SessionLostError } from "./errors.ts";
 export { Barrier } from "./experimental/barrier/barrier.ts";
 export { type BarrierHandle, DoubleBarrier, type DoubleBarrierOptions } from "./experimental/barrier/double-barrier.ts";
-export { Group, type GroupOptions } from "./experimental/group/group.ts";
-export type { GroupMember, GroupMemberList } from "./experimental/group/member-list.ts";
-export type { JoinOptions, Membership } from "./experimental/group/membership.ts";
 export { runOnce } from "./experimental/jobs/once.ts";
 export {
   type Schedule,

@@ -12,7 +12,7 @@ const topics = {
   "leases-and-sessions": /^(sdk\/lease|recipes\/session)\//,
   client: /^(sdk\/|recipes\/options\.ts)/,
   "locks-and-elections": /^recipes\/(lock|election|ownership)\//,
-  coordination: /^recipes\/experimental\/(barrier|group|values)\//,
+  coordination: /^recipes\/experimental\/(barrier|values)\//,
   jobs: /^recipes\/experimental\/jobs\//,
   "queues-and-topics": /^recipes\/experimental\/(queue|topic)\//,
   "connect-service": /^recipes\/service\//,

@@ -187,7 +187,6 @@ test("the objects of another version are rejected with both versions", async (t)
     Counter: () => new other.Counter(client, "x"),
     DoubleBarrier: () => new other.DoubleBarrier(client, "x", { count: 1 }),
     Election: () => new other.Election(client, "x"),
-    Group: () => new other.Group(client, "x"),
     Mutex: () => new other.Mutex(client, "x"),
     Queue: () => new other.Queue(client, "x"),
     ReadWriteLock: () => new other.ReadWriteLock(client, "x"),

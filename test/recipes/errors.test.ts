@@ -3,8 +3,7 @@
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { test } from "node:test";
-import { z } from "zod";
-import { Group, Mutex, Registry, Semaphore, startSchedule } from "../../recipes/index.ts";
+import { Mutex, Registry, Semaphore, startSchedule } from "../../recipes/index.ts";
 import { connectWithFaults } from "../support/faults.ts";
 import { waitFor } from "../support/wait.ts";
 import { eachTarget } from "./support.ts";
@@ -30,13 +29,8 @@ eachTarget((world) => {
     const { client, faults } = faulty;
     const prefix = world.prefix();
     const lock = await new Mutex(client, `${prefix}lock`).acquire();
-    const membership = await new Group(client, `${prefix}group`, { schema: z.number() }).join({ data: 1 });
     const registration = await new Registry(client).register({ service: `${prefix}api`, address: "a:1" });
-    const changes = [
-      () => lock.release({ timeout: 50 }),
-      () => membership.update(2, { timeout: 50 }),
-      () => registration.update({ weight: 2 }, { timeout: 50 }),
-    ];
+    const changes = [() => lock.release({ timeout: 50 }), () => registration.update({ weight: 2 }, { timeout: 50 })];
     for (const change of changes) {
       const { revision } = client;
       const held = faults.holdRequest("KV/Txn");

@@ -3,15 +3,15 @@ import assert from "node:assert/strict";
 import type { EventEmitter } from "node:events";
 import { test } from "node:test";
 import {
-  Group,
   openSession,
   Queue,
+  Registry,
   SessionLostError,
   startSchedule,
   startSingleton,
   Topic,
 } from "../../recipes/index.ts";
-import { type Client, ClosedError, connect } from "../../sdk/index.ts";
+import { type Client, connect, QuorateError } from "../../sdk/index.ts";
 import { LeaseLostError } from "../../sdk/internal.ts";
 import { startTestServer } from "../../server/testing/index.ts";
 import { waitFor } from "../support/wait.ts";
@@ -31,13 +31,15 @@ function closeEventsOf(live: Pick<LiveObject, "on">): readonly unknown[] {
 const untilAborted = ({ signal }: { readonly signal: AbortSignal }): Promise<unknown> =>
   new Promise((resolve) => signal.addEventListener("abort", resolve));
 
+const instance = { service: "s", id: "a", address: "a:1" };
+
 const starters: { readonly [name: string]: (client: Client) => LiveObject | Promise<LiveObject> } = {
   client: (client) => client,
   lease: (client) => client.lease.open({ ttl: "60s" }),
   session: (client) => openSession(client),
   collection: (client) => client.watchCollection({ prefix: "users/" }),
-  membership: (client) => new Group(client, "group").join(),
-  "member list": (client) => new Group(client, "group").members(),
+  registration: (client) => new Registry(client).register(instance),
+  resolver: (client) => new Registry(client).resolve("s"),
   singleton: (client) => startSingleton(client, "singleton", untilAborted),
   schedule: (client) => startSchedule(client, "schedule", "0 3 1 1 *", () => undefined),
   consumer: (client) => new Queue(client, "queue").consume(() => undefined),
@@ -65,10 +67,10 @@ test("a live object that ends by itself emits close once, with the reason", asyn
   const lease = await client.lease.open({ ttl: "60s" });
   const singleton = startSingleton(client, "singleton", untilAborted, { session, restartDelay: 0 });
   const consumer = new Queue(client, "queue", { session }).consume(() => undefined);
-  const membership = await new Group(client, "group").join({ id: "a" });
+  const registration = await new Registry(client).register(instance);
   for (const job of [singleton, consumer] as EventEmitter[])
     job.on("failure", () => undefined).on("warning", () => undefined);
-  const objects = [lease, singleton, consumer, membership];
+  const objects = [lease, singleton, consumer, registration];
   const events = objects.map(closeEventsOf);
   await waitFor("the singleton runs", () => singleton.state === "running");
 
@@ -77,12 +79,12 @@ test("a live object that ends by itself emits close once, with the reason", asyn
   await server.advance("30s");
   await new Queue(client, "queue").add("wakes the consumer");
   await using other = await connect(server.clientOptions);
-  await new Group(other, "group").join({ id: "a" });
+  await new Registry(other).register(instance);
   await waitFor("all have ended", () => events.every((errors) => errors.length > 0));
   for (const live of objects) await live.close();
   assert.deepEqual(
     events.map((errors) => errors.map((error) => (error as Error).constructor)),
-    [[LeaseLostError], [SessionLostError], [SessionLostError], [ClosedError]],
+    [[LeaseLostError], [SessionLostError], [SessionLostError], [QuorateError]],
   );
 });
 

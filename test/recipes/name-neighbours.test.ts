@@ -5,7 +5,6 @@ import {
   ConfigReleases,
   Counter,
   DoubleBarrier,
-  Group,
   Mutex,
   Queue,
   ReadWriteLock,
@@ -76,10 +75,11 @@ eachTarget((world) => {
       await new Mutex(client, `${name}/write-cache`).acquire(),
     ];
     await new Counter(client, `${name}/writes`).add();
-    await using member = await new Group(client, `${name}/readers`).join({ id: "1" });
+    const { id: leaseId } = await client.lease.grant({ ttl: "1h" });
+    await client.kv.put(`${name}/readers/1`, "{}", { leaseId });
     const lock = new ReadWriteLock(client, name);
     for (const side of [lock.read, lock.write]) await (await side.acquire({ timeout: "30s" })).release();
-    assert.equal(member.state, "joined");
+    assert.equal((await client.kv.get(`${name}/readers/1`))?.leaseId, leaseId);
     for (const other of locks) await other.release();
   });
 

@@ -7,7 +7,6 @@ import {
   Counter,
   DoubleBarrier,
   Election,
-  Group,
   Mutex,
   openSession,
   Queue,
@@ -36,7 +35,6 @@ const recipes: readonly (readonly [string, readonly Range[], (client: Client, na
     ["prefix"],
     async (client, name) => (await new DoubleBarrier(client, name, { count: 1 }).enter()).leave(),
   ],
-  ["Group", ["prefix"], async (client, name) => (await new Group(client, name).join()).close()],
   [
     "Barrier",
     ["key"],
@@ -151,7 +149,7 @@ async function startWithAuth(world: Simulation, ...prefixes: string[]) {
   };
 }
 
-simulate("registrations, status keys and memberships return with their permission", async (world) => {
+simulate("registrations and status keys return with their permission", async (world) => {
   const { root, client, revoke, grant } = await startWithAuth(world, "");
   const registry = new Registry(client);
   const registration = await registry.register({ service: "s", address: "a:1" });
@@ -159,18 +157,17 @@ simulate("registrations, status keys and memberships return with their permissio
   let isHealthy = true;
   const check = { run: () => assert(isHealthy), interval: "1s" } as const;
   (await registry.register({ service: "sick", address: "c:1", check })).on("warning", () => undefined);
-  const membership = await new Group(client, "g").join({ id: "m" });
 
   await revoke("");
   isHealthy = false;
   await sleep(60_000);
-  assert.deepEqual([registration.state, membership.state], ["registering", "joining"]);
+  assert.equal(registration.state, "registering");
   assert.equal(await root.kv.count({ prefix: "" }), 0);
   await closed.close();
 
   await grant("");
   await sleep(6000);
-  assert.deepEqual([registration.state, registration.epoch, membership.state], ["registered", 2, "joined"]);
+  assert.deepEqual([registration.state, registration.epoch], ["registered", 2]);
   await using catalog = await new Registry(root).openCatalog();
   const instances = ["s", "sick"].flatMap((service) => catalog.instances(service));
   assert.deepEqual(
@@ -178,9 +175,7 @@ simulate("registrations, status keys and memberships return with their permissio
     ["a:1 listed", "c:1 unhealthy"],
   );
   assert.deepEqual(world.warnings.map((warning) => warning.split(": ")[1]).sort(), [
-    "failed to update membership m in group g",
     "failed to update the registration of s",
-    "failed to watch membership m in group g",
     "failed to watch the registration of s",
   ]);
 });

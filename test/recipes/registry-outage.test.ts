@@ -3,16 +3,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { z } from "zod";
-import {
-  ConfigError,
-  clusterSource,
-  defaultSession,
-  Group,
-  loadConfig,
-  openSession,
-  Registry,
-} from "../../recipes/index.ts";
-import { AuthError, type Client, type QuorateError, TimeoutError } from "../../sdk/index.ts";
+import { ConfigError, clusterSource, defaultSession, loadConfig, openSession, Registry } from "../../recipes/index.ts";
+import { AuthError, type QuorateError, TimeoutError } from "../../sdk/index.ts";
 import { rejection } from "../sdk/harness.ts";
 import { simulate } from "../support/simulation.ts";
 import { waitFor } from "../support/wait.ts";
@@ -83,22 +75,16 @@ simulate("deregistering during an outage is reported as unconfirmed and complete
   await drained!.close();
 });
 
-simulate("register() and join() report an unknown outcome if their key may be left behind", async (world) => {
+simulate("register() reports an unknown outcome if its key may be left behind", async (world) => {
   const direct = await world.connect();
-  const calls = {
-    "services/": (client: Client) => new Registry(client).register({ service: "s", address: "a:1", timeout: "1s" }),
-    "group/": (client: Client) => new Group(client, "group").join({ timeout: "1s" }),
-  };
-  for (const [prefix, call] of Object.entries(calls)) {
-    const { client, faults, proxy } = await world.start();
-    await defaultSession(client);
-    const held = faults.holdResponse("KV/Txn");
-    const calling = call(client);
-    await held.reached;
-    proxy.blackhole();
-    await assert.rejects(calling, { code: "TIMEOUT", outcome: "unknown" });
-    assert.equal(await direct.kv.count({ prefix }), 1);
-  }
+  const { client, faults, proxy } = await world.start();
+  await defaultSession(client);
+  const held = faults.holdResponse("KV/Txn");
+  const registering = new Registry(client).register({ service: "s", address: "a:1", timeout: "1s" });
+  await held.reached;
+  proxy.blackhole();
+  await assert.rejects(registering, { code: "TIMEOUT", outcome: "unknown" });
+  assert.equal(await direct.kv.count({ prefix: "services/" }), 1);
 });
 
 simulate("register() and resolve() time out with the cause", async (world) => {

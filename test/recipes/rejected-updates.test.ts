@@ -1,7 +1,7 @@
 // A rejected or unserializable update must leave the previous content in place.
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { Group, Registry } from "../../recipes/index.ts";
+import { Registry } from "../../recipes/index.ts";
 import { type Client, ClosedError, QuorateError } from "../../sdk/index.ts";
 import { rejection } from "../sdk/harness.ts";
 import { waitFor } from "../support/wait.ts";
@@ -87,19 +87,13 @@ eachTarget((world) => {
     await registration.close();
   });
 
-  test("a member survives a rejected update and leaves without rewriting its data", async () => {
+  test("an instance deregisters without rewriting its metadata", async () => {
     const client = await world.connect();
-    const group = new Group(client, `${world.prefix()}g`);
-    const membership = await group.join({ data: "x".repeat(1000) });
-    await using list = await group.members();
-    for (const data of [tooLarge, circular()]) {
-      await rejection(membership.update(data));
-      assert.deepEqual([membership.state, membership.data], ["joined", "x".repeat(1000)]);
-    }
-    const { modRevision } = (await client.kv.get(membership.key))!;
-    assert.equal(list.members.length, 1);
-    await membership.close();
-    await using history = client.watch(membership.key, { startRevision: modRevision });
+    const service = `${world.prefix()}s`;
+    const registration = await new Registry(client).register({ service, address: "a:1", metadata: "x".repeat(1000) });
+    const { modRevision } = (await client.kv.get(registration.key))!;
+    await registration.close();
+    await using history = client.watch(registration.key, { startRevision: modRevision });
     const sizes: number[] = [];
     for await (const { events } of history) {
       for (const event of events) if (event.type === "put") sizes.push(event.kv.value.length);

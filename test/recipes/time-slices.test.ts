@@ -2,7 +2,7 @@
 // clock: each unit of work advances it by a millisecond, and nothing else does.
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { clusterSource, Group, loadConfig, Registry } from "../../recipes/index.ts";
+import { clusterSource, loadConfig, Registry } from "../../recipes/index.ts";
 import { type Client, connect, jsonCodec, op, type StandardSchema } from "../../sdk/index.ts";
 import { systemClock } from "../../sdk/internal/clock.ts";
 import { startTestServer } from "../../server/testing/index.ts";
@@ -20,7 +20,6 @@ const views: { readonly [name: string]: Open } = {
     return client;
   },
   resolver: (client, metadataSchema) => new Registry(client).resolve("s", { metadataSchema }),
-  group: (client, schema) => new Group(client, "services/s", { schema }).members(),
 };
 
 /** The test would release the held readers of a set all at once. */

@@ -6,7 +6,6 @@ import {
   ConfigReleases,
   clusterSource,
   Election,
-  Group,
   loadConfig,
   Mutex,
   Queue,
@@ -65,9 +64,6 @@ const withEvent: Cases = {
   "QuorateRegistryWarning: failed to update the catalog": denied(async ({ client, observe }) =>
     observe(await new Registry(client).openCatalog()),
   ),
-  "QuorateRegistryWarning: failed to update the members of group g": denied(async ({ client, observe }) =>
-    observe(await new Group(client, "g").members()),
-  ),
   "QuorateConfigWarning: failed to read cluster c/*": denied(startConfig),
   "QuorateJobWarning: failed to watch the items of queue q": denied(async ({ client, observe }) =>
     observe(new Queue(client, "q").consume(() => undefined)),
@@ -76,8 +72,8 @@ const withEvent: Cases = {
     await deny();
     observe(new Queue(client, "q").consume(() => undefined, { concurrency: 3 }));
   },
-  "QuorateRegistryWarning: failed to update membership m": async ({ client, observe, proxy }) => {
-    observe(await new Group(client, "g").join({ id: "m" }));
+  "QuorateRegistryWarning: failed to update the registration of cut": async ({ client, observe, proxy }) => {
+    observe(await new Registry(client).register({ ...instance, service: "cut" }));
     proxy.refuse();
     proxy.cut();
   },
@@ -105,9 +101,9 @@ const withEvent: Cases = {
     );
     for (const address of ["a:1", "b:1"]) await new Registry(root).register({ ...instance, address });
   },
-  "QuorateRegistryWarning: failed to decode the value of g/": async ({ root, client, observe }) => {
-    observe(await new Group(client, "g").members());
-    for (const key of ["g/a", "g/b"]) await root.kv.put(key, "{");
+  "QuorateRegistryWarning: failed to decode the value of services/g/": async ({ root, client, observe }) => {
+    observe(await new Registry(client).resolve("g"));
+    for (const key of ["services/g/a", "services/g/b"]) await root.kv.put(key, "{");
   },
   "QuorateRegistryWarning: failed to filter instance": async ({ root, client, observe }) => {
     observe(await new Registry(client).resolve("s", { filter: () => fail() }));

@@ -48,7 +48,7 @@ export interface ReconcilerOptions<C> {
   /** Called when the key was deleted externally. It is then recreated. */
   readonly onVanished?: (session: Session) => void;
   /** Called when another client writes the key with our ID. */
-  readonly onExternalWrite?: (value: Uint8Array) => void;
+  readonly onExternalWrite: (value: Uint8Array) => void;
   /** Called when another process has taken over the key. Final. */
   readonly onReplaced?: () => void;
   /** Called on an error that will be retried. */
@@ -519,7 +519,7 @@ export class LeasedKeyReconciler<C> {
   #onPut(kv: KeyValue<Uint8Array>): void {
     if (kv.modRevision <= (this.#written?.modRevision ?? 0n)) return;
     const isForeign = this.#isForeign(kv);
-    if (!isForeign) this.#options.onExternalWrite?.(kv.value);
+    if (!isForeign) this.#options.onExternalWrite(kv.value);
     if (!isForeign || !this.#isWanted) return;
     this.#onReplaced();
     this.#writer.wake();

@@ -1,5 +1,4 @@
-// The part shared by registrations and group memberships: combines a leased key with the state of its session, and
-// reports whether the key is present.
+// Combines the leased key of a registration with the state of its session, and reports whether the key is present.
 
 import type { CallOptions, Client } from "../../../sdk/index.ts";
 import { AbortError, IndeterminateError, TimeoutError } from "../../../sdk/index.ts";
@@ -25,7 +24,7 @@ type Layout<C> = Pick<
 export interface PresenceOptions<C> extends Layout<C> {
   readonly client: Client;
   /** Called when another client writes the key with our instance ID, such as a drain request. */
-  readonly onExternalWrite?: (value: Uint8Array) => void;
+  readonly onExternalWrite: (value: Uint8Array) => void;
   /** Called when `state` or `end` may have changed, with the error that ended the presence, if any. */
   readonly onChange: (error: unknown) => void;
 }
@@ -92,12 +91,6 @@ export class Presence<C> {
     this.#isListed = false;
     this.#session?.off("state", this.#onSession);
     this.#options.onChange(error);
-  }
-
-  /** Deletes the key and stops. Rejects like {@link remove}. */
-  async close(options: CallOptions): Promise<void> {
-    this.finish("closed", undefined);
-    return this.remove(options, (signal) => this.reconciler.close(signal));
   }
 
   /**

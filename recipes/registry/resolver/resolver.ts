@@ -47,6 +47,11 @@ export interface ResolverChange<M = unknown> {
   readonly added: readonly ServiceEndpoint<M>[];
   /** Entries removed by this change. */
   readonly removed: readonly ServiceEndpoint<M>[];
+  /**
+   * The entries of `removed` that were not seen to deregister: their lease ended, another client deleted their key, or the
+   * history of their removal was compacted. Their processes may still run, and register again.
+   */
+  readonly expired: readonly ServiceEndpoint<M>[];
   /** Entries modified by this change. */
   readonly updated: readonly ServiceEndpoint<M>[];
 }
@@ -388,9 +393,10 @@ export class Resolver<M = unknown>
         return;
       }
     }
+    const wereKept = this.#kept !== undefined;
     this.#kept?.close();
     this.#kept = undefined;
-    this.#show(endpoints);
+    this.#show(endpoints, ({ key }) => wereKept || vanished.has(key));
   }
 
   /** Returns how long to keep instances that expire now. Without evidence of an outage, they have crashed. */
@@ -403,9 +409,9 @@ export class Resolver<M = unknown>
   #keep(expired: readonly ServiceEndpoint<M>[], keepMs: number): void {
     this.#kept = new KeptEndpoints(this.client, expired, keepMs, (remaining) => {
       if (remaining.length === 0) this.#kept = undefined;
-      this.#show(remaining);
+      this.#show(remaining, () => true);
     });
-    this.#show(expired);
+    this.#show(expired, () => false);
   }
 
   #passesFilter(endpoint: ServiceEndpoint<M>): boolean {
@@ -416,7 +422,7 @@ export class Resolver<M = unknown>
     return callSafely(() => this.#filter!(endpoint), onError)?.value ?? false;
   }
 
-  #show(endpoints: readonly ServiceEndpoint<M>[]): void {
+  #show(endpoints: readonly ServiceEndpoint<M>[], hasExpired: (removed: ServiceEndpoint<M>) => boolean): void {
     const previous = new Map(this.endpoints.map((endpoint) => [endpoint.key, endpoint]));
     const added: ServiceEndpoint<M>[] = [];
     const updated: ServiceEndpoint<M>[] = [];
@@ -427,6 +433,7 @@ export class Resolver<M = unknown>
       else if (!isSame(old, endpoint)) updated.push(endpoint);
     }
     const removed = [...previous.values()];
+    const expired = removed.filter(hasExpired);
     this.#balancer.update(endpoints);
     const isChanged = added.length + updated.length + removed.length > 0;
     this.#endpoints = endpoints;
@@ -434,7 +441,7 @@ export class Resolver<M = unknown>
     if (!isChanged) return;
     this.#changed.notifyAll();
     this.#publish("change");
-    safeEmit(() => this.emit("change", { revision: this.#revision, endpoints, added, removed, updated }));
+    safeEmit(() => this.emit("change", { revision: this.#revision, endpoints, added, removed, expired, updated }));
   }
 
   #publish(event: ResolutionDiagnostics["event"]): void {

@@ -5,7 +5,6 @@ import {
   Counter,
   clusterSource,
   Election,
-  Group,
   loadConfig,
   Queue,
   Registry,
@@ -38,7 +37,6 @@ export async function startServices(client: Client): Promise<Services> {
   const registry = new Registry(client);
   await registry.register({ service: "web", id: "a", address: "10.0.0.1:80" });
   const resolver = await registry.resolve("api");
-  await new Group(client, "workers").join({ id: "a", data: {} });
   const config = await loadConfig({ schema, sources: [clusterSource(client, { prefix: "config/" })], timeout: "1m" });
   const collection = client.watchCollection({ prefix: "config/" });
   let shared: string | undefined;
@@ -82,7 +80,6 @@ export async function startServices(client: Client): Promise<Services> {
       const name = `round-${++round}`;
       const has = (key: string) => async () => (await other.kv.get(key)) !== undefined;
       await until("the registration is back", has("services/web/a"));
-      await until("the group member is back", has("workers/a"));
       await until(
         "the singleton leads",
         async () => (await new Election(other, "cleanup").inspect()).leader?.token === token,

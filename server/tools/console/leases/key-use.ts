@@ -1,6 +1,6 @@
 // Infers the purpose of a leased key from its layout and its value, for display only.
 import { classifyKey } from "../../../../recipes/internal.ts";
-import { fieldsOf, type JsonFields, parseFields } from "../../../lib/json-fields.ts";
+import { type JsonFields, parseFields } from "../../../lib/json-fields.ts";
 import { type RegistryScope, serviceOf } from "../../diagnostics/explain/names.ts";
 import { keyName, textToKey } from "../keys/key-id.ts";
 import type { LeasedKey } from "../shared/leases.ts";
@@ -21,7 +21,7 @@ export function useOf(scope: RegistryScope, key: string, leaseId: bigint, value:
 
 function guess(scope: RegistryScope, key: string, leaseId: bigint, value: string): Guess {
   const record = parseFields(value);
-  const byValue = instanceOf(scope, key, record) ?? memberOf(key, record);
+  const byValue = instanceOf(scope, key, record);
   const found = classifyKey(key, leaseId);
   if (found === undefined) return byValue ?? { use: "key", name: key };
   const { kind, name } = found;
@@ -29,7 +29,7 @@ function guess(scope: RegistryScope, key: string, leaseId: bigint, value: string
   // A lock's value is holder metadata or empty. Any other value is an election candidate's.
   if (kind === "lock" && owner === undefined && value !== "") return { use: "election", name, owner: value };
   if (kind === "queue" || kind === "readyItem") return { use: "item", name, owner };
-  // An instance or a member can have an ID such as `read-1`, whereas a message can have any value.
+  // An instance can have an ID such as `read-1`, whereas a message can have any value.
   if (byValue !== undefined && kind !== "message") return byValue;
   return { use: kind === "flatLock" ? "lock" : kind, name, owner };
 }
@@ -42,13 +42,6 @@ function holderOf({ host, pid, label }: JsonFields): string | undefined {
 function instanceOf(scope: RegistryScope, key: string, { Addr: address }: JsonFields): Guess | undefined {
   const name = serviceOf(scope, key);
   return typeof address !== "string" || name === undefined ? undefined : { use: "instance", name, owner: address };
-}
-
-function memberOf(key: string, { member }: JsonFields): Guess | undefined {
-  const slash = key.lastIndexOf("/");
-  const { id, epoch } = fieldsOf(member);
-  if (slash <= 0 || typeof id !== "string" || typeof epoch !== "number") return undefined;
-  return { use: "member", name: key.slice(0, slash), owner: key.slice(slash + 1) };
 }
 
 /** Names are truncated to this length for display. */

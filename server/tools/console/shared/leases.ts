@@ -42,7 +42,6 @@ export type KeyUse =
   | "election"
   | "barrier"
   | "instance"
-  | "member"
   | "item"
   | "message"
   /** An idempotency key, which lets a recipe determine whether its last write was applied. */

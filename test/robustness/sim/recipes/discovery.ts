@@ -1,8 +1,8 @@
-// Registrations and group memberships, and the resolvers and member lists that watch them. Once the faults end, every
-// list must show exactly the running processes, with the data that each one set last.
+// Registrations, and the resolvers that watch them. Once the faults end, every list must show exactly the running
+// processes, with the data that each one set last.
 import assert from "node:assert/strict";
 import { isUnconfirmed } from "../../../../recipes/errors.ts";
-import { Group, type Registration, Registry } from "../../../../recipes/index.ts";
+import { type Registration, Registry } from "../../../../recipes/index.ts";
 import type { App, Workload } from "./app.ts";
 
 interface Instance {
@@ -10,8 +10,8 @@ interface Instance {
   registration: Registration;
   isDrained: boolean;
   version: number;
-  /** What its resolver and its member list show. */
-  readonly lists: () => { readonly endpoints: readonly string[]; readonly members: readonly string[] };
+  /** What its resolver shows. */
+  readonly list: () => readonly string[];
 }
 
 const service = "api";
@@ -23,9 +23,7 @@ export const registry: Workload = ({ world, fail }) => {
 
   async function run(app: App): Promise<void> {
     const registry = new Registry(app.client, app.options);
-    const group = new Group(app.client, "group", app.options);
     const resolver = await app.retry(() => registry.resolve(service, { keepLast: "5s" }));
-    const list = await app.retry(() => group.members());
     let revision = 0n;
     resolver.on("change", (change) => {
       if (change.revision < revision) fail(`a resolver went back from revision ${revision} to ${change.revision}`);
@@ -33,22 +31,16 @@ export const registry: Workload = ({ world, fail }) => {
     });
     const register = (version: number) =>
       app.retry(() => registry.register({ service, address: addressOf(app.host), metadata: version }));
-    const lists = () => ({
-      endpoints: resolver.endpoints.map(({ address, metadata, weight }) => `${address} ${metadata} ${weight}`).sort(),
-      members: list.members.map(({ data }) => String(data)).sort(),
-    });
+    const list = () =>
+      resolver.endpoints.map(({ address, metadata, weight }) => `${address} ${metadata} ${weight}`).sort();
     const version = ++lastVersion;
-    const membership = await app.retry(() => group.join({ data: version }));
-    const own: Instance = { app, registration: await register(version), isDrained: false, version, lists };
+    const own: Instance = { app, registration: await register(version), isDrained: false, version, list };
     instances.set(app.host, own);
     // A call that times out still takes effect later.
     const wait = { timeout: 2000 };
     const update = () => {
       own.version = ++lastVersion;
-      return Promise.all([
-        own.registration.update({ metadata: own.version }, wait),
-        membership.update(own.version, wait),
-      ]);
+      return own.registration.update({ metadata: own.version }, wait);
     };
     const toggle = () => ((own.isDrained = !own.isDrained) ? own.registration.drain() : own.registration.resume(wait));
     const replace = async () => {
@@ -72,9 +64,8 @@ export const registry: Workload = ({ world, fail }) => {
     const all = [...instances.values()];
     const assertConverged = (listed: readonly Instance[]): void => {
       const endpoints = listed.map(({ app, version }) => `${addressOf(app.host)} ${version} 1`).sort();
-      const members = all.map(({ version }) => String(version)).sort();
       for (const instance of all) {
-        assert.deepEqual(instance.lists(), { endpoints, members });
+        assert.deepEqual(instance.list(), endpoints);
         assert.equal(instance.registration.state, listed.includes(instance) ? "registered" : "drained");
       }
     };

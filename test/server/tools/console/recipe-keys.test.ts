@@ -69,10 +69,9 @@ for (const [recipe, [write, ...expected]] of Object.entries(recipes)) {
   });
 }
 
-test("an instance or a group member whose ID resembles a lock key is recognized by its value", () => {
+test("an instance whose ID resembles a lock key is recognized by its value", () => {
   const use = (key: string, value: object) => useOf({ servicePrefix: "services/" }, key, 1n, JSON.stringify(value)).use;
   assert.equal(use("services/db/read-1", { Addr: "10.0.0.7:80" }), "instance");
-  assert.equal(use("card/holders/a", { member: { id: "a", epoch: 1 } }), "member");
   assert.equal(use("/locks/a", {}), "lock");
 });
 

@@ -36,7 +36,7 @@ const text = texts({
     partial: "Too many keys match this prefix, so the results are incomplete. Enter a longer prefix.",
     denied: "You do not have read access to this prefix. Only lease IDs were searched.",
     none: "No leases",
-    noneHint: "Locks, service instances and group members hold a lease while they are active. To create one, run:",
+    noneHint: "Locks and service instances hold a lease while they are active. To create one, run:",
     notFound: "No lease matches this ID or key prefix",
   },
   zh: {
@@ -57,7 +57,7 @@ const text = texts({
     partial: "匹配此前缀的键过多，结果不完整。请输入更长的前缀。",
     denied: "您无权读取此前缀，仅搜索了租约 ID。",
     none: "暂无租约",
-    noneHint: "锁、服务实例和组成员在存活期间都持有租约。运行以下命令可创建一个：",
+    noneHint: "锁和服务实例在存活期间都持有租约。运行以下命令可创建一个：",
     notFound: "没有与此 ID 或键前缀匹配的租约",
   },
 });
