@@ -116,6 +116,7 @@ export const recipeProbes = [
   ...["canary rejected", "canary widened", "canary joined"],
   ...["item redelivered", "item canceled", "duplicate ID skipped", "addition unconfirmed"],
   ...["message redelivered", "once completed", "singleton moved", "slot run", "barrier passed"],
+  ...["shard moved", "last checkpoint of a shard"],
   ...[
     "write applied unconfirmed",
     "write not applied",

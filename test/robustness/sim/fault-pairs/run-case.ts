@@ -7,6 +7,7 @@ import { type Context, lockPrefix } from "./call.ts";
 import { Injector } from "./injector.ts";
 import { Ledger } from "./ledger.ts";
 import { lockName, type Scenario } from "./scenarios.ts";
+import { isShardDefinition } from "./shards.ts";
 import { Stage } from "./stage.ts";
 
 export interface CaseResult {
@@ -72,7 +73,7 @@ async function play(context: Context, scenario: Scenario, maxGuard: number): Pro
     const hasGuard = injector.injected.some((kind) => kind !== "abort") || injector.arrivals > 0;
     const guard = hasGuard ? maxGuard : 0;
     const ofWatchers = stage.watchers > 0 ? guard : 0;
-    const keys = stage.truth.live().filter(({ key }) => key !== "data" && key !== lockName);
+    const keys = stage.truth.live().filter(({ key }) => key !== "data" && key !== lockName && !isShardDefinition(key));
     return {
       "a key": keys.filter(({ key, lease }) => key.startsWith(lockPrefix) || lease === 0n).length,
       "a key of the guard": keys.filter(({ key }) => !key.startsWith(lockPrefix)).length - maxGuard,

@@ -16,6 +16,7 @@ import { type Client, op } from "../../../../sdk/index.ts";
 import { createDeferred } from "../../../../sdk/internal/abort.ts";
 import type { Actor } from "./actor.ts";
 import { Call, type Context, lockPrefix } from "./call.ts";
+import { shardScenarios } from "./shards.ts";
 
 export type Scenario = (context: Context) => Promise<unknown>;
 
@@ -178,6 +179,7 @@ export const scenarios = {
     await once(context, context.subject, () => void (rival = once(context, context.rival)));
     await (rival ?? once(context, context.rival));
   },
+  ...shardScenarios,
 } satisfies Record<string, Scenario>;
 
 export type ScenarioName = keyof typeof scenarios;

@@ -4,6 +4,7 @@ import { barrier, jobs } from "./jobs.ts";
 import { kv } from "./kv.ts";
 import { crowds, disconnects, handoffs, locks } from "./locks.ts";
 import { config } from "./releases.ts";
+import { shards } from "./shards.ts";
 
 export const workloads = {
   locks,
@@ -18,6 +19,7 @@ export const workloads = {
   disconnects,
   handoffs,
   crowds,
+  shards,
 };
 export type WorkloadName = keyof typeof workloads;
 export const workloadNames = Object.keys(workloads) as WorkloadName[];

@@ -1,0 +1,115 @@
+// Shards whose members come and go, and whose tasks count under their tokens. Tasks are slow to return, fail, and leave
+// commits behind. Once the faults end, every shard must run, and the shares must be even.
+import assert from "node:assert/strict";
+import { type ShardContext, ShardStopError, type Shards, startShards, watchShards } from "../../../../recipes/index.ts";
+import { op } from "../../../../sdk/index.ts";
+import { type App, changesOf, isOutage, type Workload } from "./app.ts";
+
+const ids = ["0", "1", "2", "3", "4", "5", "6"];
+const ownerKey = (id: string): string => `shards//shards/owners/${id}`;
+const planned = new Error("a planned failure");
+
+export const shards: Workload = (cluster) => {
+  const { note, truth } = cluster.world;
+  const members = new Map<App, Shards>();
+  /** The latest task of each shard. */
+  const latest = new Map<string, { readonly app: App; readonly shard: ShardContext; hasReturned: boolean }>();
+  let isNamed: boolean | undefined;
+
+  function begin(app: App, shard: ShardContext) {
+    const { id, token, signal } = shard;
+    const previous = latest.get(id);
+    assert(!signal.aborted, `a task of shard ${id} starts with an aborted signal`);
+    if (previous !== undefined) {
+      assert(previous.shard.token < token, `token ${token} of shard ${id} follows ${previous.shard.token}`);
+      if (previous.app !== app) note("shard moved");
+    }
+    if (previous !== undefined && !previous.hasReturned && !previous.app.process.isDead) {
+      // Reading the signal of a paused process would run its code, so its session decides.
+      const { lease = 0n } = truth.keyAt(ownerKey(id), Number(previous.shard.token)) ?? {};
+      assert(truth.leaseEnds.get(lease)?.kind === "expired", `shard ${id} passed on while its task was running`);
+      assert(previous.app.wasPaused || previous.shard.signal.aborted, `two tasks believe that they own shard ${id}`);
+    }
+    const entry = { app, shard, hasReturned: false };
+    latest.set(id, entry);
+    return entry;
+  }
+
+  async function count(app: App, { id, token, signal, commit }: ShardContext): Promise<void> {
+    const key = `data/shards/${id}`;
+    let total = Number((await app.client.kv.get(key))?.value.split(" ")[1] ?? 0);
+    const increment = () => commit(app.client.txn().then(op.put(key, `${token} ${++total}`)));
+    while (!signal.aborted) {
+      await app.dwell();
+      if (cluster.world.isFaultPhase() && app.random.below(20) === 0) {
+        increment().catch((error: unknown) => isOutage(error) || cluster.fail("a commit failed", error));
+        throw planned;
+      }
+      await increment();
+      await app.sleep(2000);
+    }
+    const isMoving = signal.reason instanceof ShardStopError;
+    await increment();
+    if (isMoving) note("last checkpoint of a shard");
+  }
+
+  function start(app: App): Shards {
+    isNamed ??= app.random.below(2) === 0;
+    const options = { ...app.options, rebalanceDelay: app.pick([0, 1000]), restartDelay: 100, startsPerSecond: 5 };
+    const member = startShards(
+      app.client,
+      "shards",
+      { ...options, shards: isNamed ? ids : ids.length },
+      async (shard) => {
+        const entry = begin(app, shard);
+        await count(app, shard).finally(() => (entry.hasReturned = true));
+      },
+    );
+    members.set(app, member);
+    return member.on(
+      "failure",
+      (error) => error === planned || isOutage(error) || cluster.fail("a task failed", error),
+    );
+  }
+
+  function verifyWrites(): void {
+    const totals = new Map<string, number>();
+    for (const { keyValue, revision } of changesOf(cluster, "data/shards/")) {
+      const id = keyValue.key.split("/")[2]!;
+      const [token, total] = keyValue.value.split(" ").map(Number);
+      assert.equal(
+        truth.keyAt(ownerKey(id), revision)?.modRevision,
+        token,
+        `a former owner wrote at revision ${revision}`,
+      );
+      assert.equal(total, (totals.get(id) ?? 0) + 1, `an update of shard ${id} was lost at revision ${revision}`);
+      totals.set(id, total!);
+    }
+  }
+
+  return {
+    async run(app) {
+      let member = start(app);
+      await app.repeat(8000, async () => {
+        if (isNamed && app.random.below(2) === 0) return member[app.pick(["add", "remove"] as const)](app.pick(ids));
+        await member.close();
+        await app.sleep(1000);
+        member = start(app);
+        return undefined;
+      });
+    },
+    async verify(app) {
+      const map = await app.retry(() => watchShards(app.client, "shards"));
+      const live = [...members].filter(([{ process }]) => !process.isDead).map(([, member]) => member);
+      await app.eventually(() => {
+        const running = live.flatMap((member) => member.running.filter((id) => member.local(id)));
+        assert.deepEqual(running.sort(), map.ids, "not every shard runs once");
+        const shares = live.map((member) => member.running.length);
+        assert(Math.max(...shares) - Math.min(...shares) <= 1, `uneven shares: ${shares}`);
+        assert.equal(map.keys.members.size, live.length, "a member key is left");
+        assert.equal(map.keys.owners.size, running.length, "an owner key is left");
+      });
+      verifyWrites();
+    },
+  };
+};
