@@ -90,7 +90,7 @@ export function checkChoice(value: string | undefined, choices: readonly string[
 /** @throws {InvalidArgumentError} The option `name` is not a positive integer. */
 export function checkPositiveInteger(value: number, name: string): void {
   if (Number.isInteger(value) && value >= 1) return;
-  throw new InvalidArgumentError(`invalid ${name}: expected a positive integer, got ${value}`);
+  throw new InvalidArgumentError(`invalid ${name}: expected a positive integer, got ${String(value)}`);
 }
 
 /** {@link CallOptions} for calls that the SDK and the recipes make themselves. */

@@ -222,6 +222,7 @@ eachTarget(
           resolver.on("change", spy("resolver event", 0)),
           new api.Queue(client, `queue-${caller}`, { codec: codec("queue") }).consume(spy("handler", 0)),
           api.startSingleton(client, `singleton-${caller}`, spy("singleton", 0), { restartDelay: 100 }),
+          api.startShards(client, `shards-${caller}`, { shards: 2, restartDelay: 100 }, spy("shard", 0)),
           api.startSchedule(client, `schedule-${caller}`, "* * * * * *", spy("schedule", 0)),
         ];
       });

@@ -21,6 +21,7 @@ import {
   Semaphore,
   type ServiceOptions,
   startSchedule,
+  startShards,
   startSingleton,
 } from "../../recipes/index.ts";
 import type { Client } from "../../sdk/index.ts";
@@ -43,6 +44,7 @@ const guards: { readonly [kind: string]: (client: Client, name: string, body: Bo
   "set of locks": (client, name, body) =>
     runWithLocks([new Mutex(client, `${name}-a`), new Mutex(client, `${name}-b`)], body),
   singleton: (client, name, body) => void startSingleton(client, name, body),
+  shard: (client, name, body) => void startShards(client, name, { shards: 1 }, body),
   schedule: (client, name, body) => void startSchedule(client, name, "* * * * * *", body),
 };
 
@@ -61,8 +63,11 @@ function heldCallback() {
 eachTarget((world) => {
   const service = (options: ServiceOptions = {}) =>
     connectService({ connection: { endpoints: world.server.endpoint, lazy: true }, signals: [], ...options });
+  // A member of shards gives up its member key first.
   const leasedKeys = async (client: Client, prefix: string): Promise<number> =>
-    (await client.kv.list({ prefix })).items.filter(({ leaseId }) => leaseId !== 0n).length;
+    (await client.kv.list({ prefix })).items.filter(
+      ({ key, leaseId }) => leaseId !== 0n && !key.includes("//shards/members/"),
+    ).length;
 
   for (const closed of ["session", "client", "service"] as const) {
     test(`closing the ${closed} keeps every kind of lock until its callback has returned`, async () => {
@@ -82,7 +87,7 @@ eachTarget((world) => {
         assert.equal(await leasedKeys(observer, prefix), held);
         assert.equal(await isSettled(closing), false);
         const interrupted = callbacks.filter((_, index) => signals[index]!.aborted).map(({ kind }) => kind);
-        assert.deepEqual(interrupted, closed === "service" ? ["singleton"] : Object.keys(guards));
+        assert.deepEqual(interrupted, closed === "service" ? ["singleton", "shard"] : Object.keys(guards));
         for (const { finish } of callbacks) finish();
         await closing;
         // A task that was told to stop may have returned early, so it must not count as completed.

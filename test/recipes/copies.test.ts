@@ -204,6 +204,8 @@ test("the objects of another version are rejected with both versions", async (t)
     runOnce: () => other.runOnce(client, "x", body),
     defaultSession: () => other.defaultSession(client),
     startSchedule: () => other.startSchedule(client, "x", "0 3 * * *", body),
+    startShards: () => other.startShards(client, "x", { shards: 1 }, body),
+    watchShards: () => other.watchShards(client, "x"),
     startSingleton: () => other.startSingleton(client, "x", body),
     "a condition": () => own.txn().if(first.compare("x").missing()),
     "an operation": () => own.txn().then(first.op.get("x")),

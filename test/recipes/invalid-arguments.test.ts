@@ -42,6 +42,15 @@ const scheduleFields = {
   missed: [...strings, "some"],
   retryInterrupted: [...junk, "false"],
 };
+const shardsFields = {
+  shards: [...counts.filter((bad) => !Array.isArray(bad)), 10_001, [""], [1], ["\ud800"], ["x".repeat(257)]],
+  session: lockFields.session,
+  address: [...strings, "", "http://host", ":80"],
+  rebalanceDelay: durations,
+  restartDelay: durations,
+  startsPerSecond: [...strings, 0, 1.5, "2"],
+  fetch: objects({ attemptTimeout: [0, "soon"], retry: [{ budget: 1 }], strategy: ["weighted"] }),
+};
 const call = options(callFields);
 const name: Parameter = ["name", [...strings, undefined, "", "\ud800"]];
 const value: Parameter = ["value", [...strings, undefined, "\ud800"]];
@@ -105,6 +114,14 @@ eachTarget((world) => {
       defaultSession: [api.defaultSession, client, call],
       runOnce: [api.runOnce, client, name, body, options({ ...lockFields, ...callFields, runTimeout })],
       startSingleton: [api.startSingleton, client, name, body, options(singletonFields)],
+      startShards: [
+        api.startShards,
+        client,
+        name,
+        [{ shards: 1 }, [...objects(shardsFields, { shards: 1 }), undefined, {}]],
+        body,
+      ],
+      watchShards: [api.watchShards, client, name, options({ fetch: shardsFields.fetch, ...callFields })],
       startSchedule: [api.startSchedule, client, name, pattern, body, options(scheduleFields)],
     };
     for (const [kind, lock] of Object.entries({ mutex, semaphore, read: both.read, write: both.write })) {

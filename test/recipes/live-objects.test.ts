@@ -8,8 +8,10 @@ import {
   Registry,
   SessionLostError,
   startSchedule,
+  startShards,
   startSingleton,
   Topic,
+  watchShards,
 } from "../../recipes/index.ts";
 import { type Client, connect, QuorateError } from "../../sdk/index.ts";
 import { LeaseLostError } from "../../sdk/internal.ts";
@@ -41,6 +43,8 @@ const starters: { readonly [name: string]: (client: Client) => LiveObject | Prom
   registration: (client) => new Registry(client).register(instance),
   resolver: (client) => new Registry(client).resolve("s"),
   singleton: (client) => startSingleton(client, "singleton", untilAborted),
+  "member of shards": (client) => startShards(client, "shards", { shards: 2 }, untilAborted),
+  "shard map": (client) => watchShards(client, "shards"),
   schedule: (client) => startSchedule(client, "schedule", "0 3 1 1 *", () => undefined),
   consumer: (client) => new Queue(client, "queue").consume(() => undefined),
 };

@@ -1,6 +1,7 @@
 // Tests of metrics and spans with the real prom-client and OpenTelemetry SDK.
 import assert from "node:assert/strict";
 import { AsyncLocalStorage } from "node:async_hooks";
+import { once } from "node:events";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
@@ -16,6 +17,7 @@ import {
   loadConfig,
   Mutex,
   Registry,
+  startShards,
   traceSpans,
 } from "../../recipes/index.ts";
 import { connect, QuorateError } from "../../sdk/index.ts";
@@ -143,6 +145,20 @@ eachTarget(
 
       subscription[Symbol.dispose]();
       assert.equal(await registry.metrics(), "\n");
+    });
+
+    test("the tasks of shards are counted as locks of their own kind", async () => {
+      const registry = new prometheus.Registry();
+      using _subscription = collectMetrics(prometheus, { registry });
+      await using client = await connect(world.server.endpoint);
+      const name = `${world.prefix()}s`;
+      const member = startShards(client, name, { shards: 3 }, ({ signal }) => once(signal, "abort"));
+      const value = (metric: string) => reader(registry)(`quorate_${metric}{kind="shard"}`);
+      await waitFor("the tasks are counted", async () => (await value("locks_held")) === 3);
+      await client.kv.delete(`${name}//shards/owners/1`);
+      await waitFor("the loss is counted", async () => (await value("locks_lost_total")) === 1);
+      await member.close();
+      assert.equal(await value("locks_held"), 0);
     });
 
     test("an externally revoked lease is counted as lost, with its reason", async () => {

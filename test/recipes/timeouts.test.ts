@@ -18,6 +18,7 @@ import {
   SharedValue,
   startSchedule,
   Topic,
+  watchShards,
 } from "../../recipes/index.ts";
 import { systemTiming, WaitDeadline } from "../../recipes/internal/waiting.ts";
 import { type CallOptions, type Client, connect, type QuorateError } from "../../sdk/index.ts";
@@ -54,6 +55,7 @@ const waitsForCluster: Calls = {
   "Topic.read": (client, options) => new Topic(client, "n").read(options).ready,
   once: (client, options) => runOnce(client, "n", () => undefined, options),
   defaultSession: (client, options) => defaultSession(client, options),
+  watchShards: (client, options) => watchShards(client, "n", options),
   "Schedule.last": async (client, options) => {
     const job = startSchedule(client, "n", "0 3 * * *", () => undefined);
     await job.close();

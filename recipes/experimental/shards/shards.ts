@@ -78,6 +78,7 @@ function readOptions(client: Client, options: ShardsOptions, task: Task) {
   }
   const initialIds = typeof shards === "number" ? [] : [...new Set(shards)];
   for (const id of initialIds) checkId(id);
+  if (address !== undefined) checkType(address, "string", "address");
   checkPositiveInteger(startsPerSecond, "startsPerSecond");
   return {
     count: typeof shards === "number" ? String(shards) : namedCount,
