@@ -8,6 +8,7 @@ export type { RequestDiagnostics } from "./diagnostics.ts";
 export { ProbeAllowList } from "./experimental/persistent/allow-list.ts";
 export { findQuotedPath } from "./experimental/releases/release-edits.ts";
 export { encryptionKeysVariable, splitKeys } from "./experimental/releases/release-secrets.ts";
+export { shardKey, shardsPrefix } from "./experimental/shards/layout.ts";
 export { isAllowed } from "./internal/denied-lease.ts";
 export { classifyKey, isFlatLock, type RecipeKey } from "./internal/key-classifier.ts";
 export { waitForCluster } from "./internal/waiting.ts";

@@ -612,6 +612,7 @@ const experimentalUsers: { readonly [file: string]: string } = {
   "server/tools/diagnostics/doctor/queues.ts": "diagnoses queues",
   "server/tools/diagnostics/doctor/schedules.ts": "diagnoses schedules",
   "server/tools/diagnostics/explain/queue.ts": "explains a queue",
+  "server/tools/diagnostics/explain/shards.ts": "explains a set of shards",
 };
 
 test("stable code does not import experimental code", () => {

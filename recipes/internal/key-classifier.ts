@@ -19,6 +19,7 @@ export interface RecipeKey {
     | "message"
     | "queue"
     | "readyItem"
+    | "shards"
     | "receipt";
   readonly name: string;
   /** The side of a read-write lock. */
@@ -31,11 +32,14 @@ export interface RecipeKey {
  */
 type Forms = readonly (readonly [RecipeKey["kind"], RegExp])[];
 
+/** Must precede the other forms, because the ID of a shard can be any text. */
+const shards = /^(?<name>.+?)\/\/shards\//s;
 const queueState = /^(?:__)?(?<name>.+?)\/\/(?:queue$|(?:delayed|claimed|claims|poison|reasons|ids|tail)\/)/s;
 /** The locks of Python clients. Those of Node.js clients have arbitrary keys, like application data. */
 const flatLock = /^(?<name>(?:\/locks\/|\/tooz\/locks).+)$/s;
 
 const leasedForms: Forms = [
+  ["shards", shards],
   ["lock", /^(?<name>.+)\/(?<lease>[^/]+)$/s],
   ["queue", queueState],
   ["readWriteLock", /^(?<name>.+)\/(?<wants>read|write)\/(?:\k<wants>-[^/]*|\d+)$/s],
@@ -50,6 +54,7 @@ const leasedForms: Forms = [
 ];
 
 const unleasedForms: Forms = [
+  ["shards", shards],
   ["readyItem", /^(?<name>.+)\/\d{5}\/\d{16}(?:[-=][^/]+)?$/s],
   ["queue", queueState],
   // Go's producers write only a key per priority.

@@ -95,7 +95,7 @@ const create: Command = {
     flag.list("calls", "Services that it resolves or calls"),
     flag.list("config", "Configurations whose releases it loads"),
     flag.list("keys", "Prefixes of the keys that it reads and writes, without the final slash"),
-    flag.list("locks", "Locks, elections, semaphores, queues and topics that it uses"),
+    flag.list("locks", "Locks, elections, semaphores, shards, queues and topics that it uses"),
     flag.list("values", "Counters, shared values, barriers, schedules and run-once jobs that it uses"),
     ...fileFlags,
     flag.boolean("yes", "Take permissions away and share keys without confirmation"),

@@ -1,7 +1,8 @@
-// `explain lock|election|queue|service|lease`: describes the state and recent history of an object.
+// `explain lock|election|queue|shards|service|lease`: describes the state and recent history of an object.
 import { hasCode } from "../../tools/diagnostics/client-errors.ts";
 import { explain, type Kind } from "../../tools/diagnostics/index.ts";
 import type { Command } from "../client/command.ts";
+import { flag } from "../client/command-description.ts";
 import { badArguments, CommandError, exitStatus, SilentExit } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";
 import { adviceWithFlags, printFindings, withFlags } from "../client/diagnosis-output.ts";
@@ -27,9 +28,10 @@ const explainCommand = (kind: Kind, summary: string): Command => ({
       throw badArguments(`explain ${kind} requires a name: run quorate explain ${kind} NAME`);
     context.expectAtMost(1, `explain ${kind} takes one name`);
     const user = context.flags.string("user").split(":")[0];
+    const shard = kind === "shards" ? context.flags.string("shard") : "";
     const found = await context
       .client()
-      .then((client) => explain(client, kind, name, user === "" ? {} : { user }))
+      .then((client) => explain(client, kind, name, { user: user || undefined, shard: shard || undefined }))
       .catch((error: unknown) => suggestDoctor(context, error));
     const findings = withFlags(context, found.findings);
     await printFindings(context, findings, { kind: "explanation", explanation: { ...found, findings } });
@@ -41,6 +43,13 @@ export const commands: readonly Command[] = [
   explainCommand("lock", "Shows the holder, waiters and previous holders of a lock"),
   explainCommand("election", "Shows the leader, candidates and previous leaders of an election"),
   explainCommand("queue", "Shows the items, workers and failures of a queue"),
+  {
+    ...explainCommand(
+      "shards",
+      "Shows the members of a set of shards, and the shards that are unowned, stuck or failing",
+    ),
+    flags: [flag.string("shard", "ID of a shard whose owner to show")],
+  },
   explainCommand("service", "Shows why instances of a service get no traffic, and which have deregistered or expired"),
   explainCommand("lease", "Shows the remaining TTL and attached keys of a lease"),
 ];

@@ -1,4 +1,4 @@
-// Implements `quorate explain`: the current and recent state of a lock, election, queue, service or lease.
+// Implements `quorate explain`: the current and recent state of a lock, election, queue, set of shards, service or lease.
 
 import type { Client } from "../../../sdk/index.ts";
 import { isDenied } from "../../../sdk/internal.ts";
@@ -11,6 +11,7 @@ import { explainLock } from "./explain/lock.ts";
 import { findNear } from "./explain/names.ts";
 import { explainQueue } from "./explain/queue.ts";
 import { explainService } from "./explain/service.ts";
+import { explainShards } from "./explain/shards.ts";
 import { type Finding, finding } from "./finding.ts";
 
 export type { Explanation, Kind, Participant } from "./explain/explanation.ts";
@@ -19,6 +20,8 @@ export interface ExplainOptions {
   readonly signal?: AbortSignal | undefined;
   /** The logged-in user, used to name a role when suggesting a permission. */
   readonly user?: string | undefined;
+  /** For the kind `shards`, the ID of a shard whose owner to report. */
+  readonly shard?: string | undefined;
 }
 
 type Explainer = (context: ExplainContext) => Promise<Explanation | undefined>;
@@ -27,6 +30,7 @@ const explainers: { readonly [kind in Kind]: Explainer } = {
   lock: explainLock,
   election: explainElection,
   queue: explainQueue,
+  shards: explainShards,
   service: explainService,
   lease: explainLease,
 };
@@ -42,8 +46,8 @@ export async function explain(
   name: string,
   options: ExplainOptions = {},
 ): Promise<Explanation> {
-  const { signal, user } = options;
-  const context: ExplainContext = { client, name, signal, nowMs: Date.now() };
+  const { signal, user, shard } = options;
+  const context: ExplainContext = { client, name, shard, signal, nowMs: Date.now() };
   const nothing = { kind, name, isThere: false, parties: [] };
   try {
     const found = await explainers[kind](context);

@@ -8,6 +8,7 @@ export const texts = {
   "near.lock": "Found a lock named {name}.",
   "near.election": "Found an election named {name}.",
   "near.queue": "Found a queue named {name}.",
+  "near.shards": "Found a set of shards named {name}.",
   "near.service": "Found a service named {name}.",
   "near.key": "Found a key named {name}.",
   "near.nothing": "No similar name was found.",
@@ -55,6 +56,25 @@ export const texts = {
   "workloads.unread": "Not all queues and schedules were checked: {reason}.",
   "queue.due": "The next delayed item is due in {dueSeconds}.",
   "queue.deadLetter": "An item was moved to the dead letter queue after {failures} failures: {reason}",
+
+  // --- shards ---
+  "shards.none": "No set of shards is named {name}.",
+  "shards.fixed": "{name} has a fixed count of shards. Shards: {count}, members: {members}.",
+  "shards.named": "{name} has shards that are added by ID. Shards: {count}, members: {members}.",
+  "shards.noCount": "The count key of {name} was deleted. No shard is assigned until a member writes it again.",
+  "shards.owner": "{who} owns shard {id}, with fencing token {token}.",
+  "shards.noOwner": "Shard {id} has no owner.",
+  "shards.unknown": "Shard {id} does not exist.",
+  "shards.unowned": "Shards without an owner: {count} ({ids}). If this lasts, check the logs of the members.",
+  "shards.noMember": "Shards without an owner: {count} ({ids}). Start a member, because there is none.",
+  "shards.member": "{who} is a member. Owned shards: {count}.",
+  "shards.leaving":
+    "{who} is no longer a member, but still owns these shards: {ids}. If its shutdown hangs, stop that process.",
+  "shards.stuck":
+    "On {who}, the tasks of these shards ignore their signals: {ids}. The shards cannot move until the tasks return or the process stops.",
+  "shards.failing":
+    "The task of shard {id} was restarted on {who}. Consecutive failures before the last restart: {failures}.",
+  "shards.more": "{count} more are not listed.",
 
   // --- services ---
   "service.none": "Service {name} has no instances under {prefix}.",

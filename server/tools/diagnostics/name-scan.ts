@@ -1,4 +1,4 @@
-// Finds the names of queues. The store has no index of them, so their keys are found by a bounded scan.
+// Finds the names of queues and of sets of shards. The store has no index of them, so their keys are found by a bounded scan.
 
 import { classifyKey } from "../../../recipes/internal.ts";
 import type { Client } from "../../../sdk/index.ts";
@@ -10,8 +10,9 @@ const maxPages = 200;
 /** Pages that may lie within one prefix before the rest of it is skipped, so that bulk data does not hide queues. */
 const maxPagesPerPrefix = 4;
 
-/** The prefix of a queue's state or of its ready items of one priority, which can be skipped without missing a queue. */
-const backlogForm = /^(.+?\/\/)(?:delayed|claimed|claims|poison|reasons|ids)\/|^(.+\/\d{5}\/)\d{16}(?:[-=][^/]+)?$/s;
+/** The prefix of shards, of a queue's state or of its ready items of one priority. Skipping it misses no name. */
+const backlogForm =
+  /^(.+?\/\/(?:delayed|claimed|claims|poison|reasons|ids|shards)\/)|^(.+\/\d{5}\/)\d{16}(?:[-=][^/]+)?$/s;
 
 /** Returns the name of the queue whose state a key belongs to, in either key layout. Ready items are not state. */
 export function parseQueueKey(key: string): string | undefined {
@@ -20,7 +21,9 @@ export function parseQueueKey(key: string): string | undefined {
 }
 
 export class NameScan {
+  /** Of queues. */
   readonly names = new Set<string>();
+  readonly shardNames = new Set<string>();
   isTruncated = false;
   readonly #client: Client;
   readonly #signal: AbortSignal;
@@ -45,6 +48,8 @@ export class NameScan {
       for (const { key } of page) {
         const name = parseQueueKey(key);
         if (name !== undefined) this.names.add(name);
+        const found = classifyKey(key, 0n);
+        if (found?.kind === "shards") this.shardNames.add(found.name);
       }
       if (page.length < pageSize) return;
       from = this.#after(byteStringFrom(page[0]!.keyBytes), byteStringFrom(page.at(-1)!.keyBytes));

@@ -2,13 +2,14 @@
 
 import assert from "node:assert/strict";
 import { X509Certificate } from "node:crypto";
+import { once } from "node:events";
 import fs, { chownSync, cpSync, readFileSync, statSync, writeFileSync } from "node:fs";
 import { syncBuiltinESMExports } from "node:module";
 import { join } from "node:path";
 import { mock, test } from "node:test";
 import { fileURLToPath } from "node:url";
 import { CertificatesDefinition } from "../../../proto/gen/quoratepb/certificate.ts";
-import { Counter, Mutex, Registry } from "../../../recipes/index.ts";
+import { Counter, Mutex, Registry, startShards } from "../../../recipes/index.ts";
 import { method } from "../../../sdk/call/methods.ts";
 import { type ClientOptions, type Clock, clientOptionsFromEnv, connect } from "../../../sdk/index.ts";
 import { systemClock } from "../../../sdk/internal/clock.ts";
@@ -92,7 +93,7 @@ function controlled(cluster: ManagedCluster) {
 test("an application can do what its flags say, in its namespace, and nothing else", async () => {
   await using cluster = new ManagedCluster();
   const { founder } = await cluster.init();
-  const flags = ["--namespace=staging/", "--calls=billing", "--locks=jobs/nightly", "--values=visits"];
+  const flags = ["--namespace=staging/", "--calls=billing", "--locks=jobs/nightly,accounts", "--values=visits"];
   const path = await createApp(cluster, founder, "shop", ...flags);
   assert.equal(statSync(path).mode & 0o777, 0o600);
   await using client = await connect(optionsOf(path));
@@ -101,6 +102,17 @@ test("an application can do what its flags say, in its namespace, and nothing el
   await using _resolver = await registry.resolve("billing");
   await new Mutex(client, "jobs/nightly").runExclusive(() => undefined);
   await new Counter(client, "visits").add(1);
+  {
+    await using accounts = startShards(client, "accounts", { shards: ["acme"] }, ({ signal }) => once(signal, "abort"));
+    await accounts.waitForJoin();
+    await accounts.add("globex");
+    await waitFor("both tasks run", () => accounts.running.length === 2);
+    await accounts.remove("acme");
+  }
+  assert.deepEqual(
+    (await client.kv.keys({ prefix: "accounts/" })).map(({ key }) => key),
+    ["accounts//shards/count", "accounts//shards/ids/globex"],
+  );
   const denied = { code: "PERMISSION_DENIED" };
   await assert.rejects(client.kv.put("services/billing/x", "1"), denied);
   await assert.rejects(client.kv.get("services/shopping/x"), denied);

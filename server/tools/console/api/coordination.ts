@@ -1,4 +1,4 @@
-// API routes for locks, elections, semaphores and queues: listing holders and waiters, and forced release.
+// API routes for locks, elections, semaphores, queues and shards: listing holders and waiters, and forced release.
 import { z } from "zod";
 import { type Client, compare, op } from "../../../../sdk/index.ts";
 import { formatLeaseId } from "../../../../sdk/internal.ts";
@@ -31,11 +31,12 @@ export const coordinationRoutes: readonly Route[] = [
     async read({ client, user, clock }): Promise<Coordination> {
       using pooled = await acquireLockView(client, user, clock);
       const { view } = pooled;
-      const [scan, { queues, isTruncated }] = await Promise.all([view.all.get(), view.queues.get()]);
+      const [scan, { queues, shards, isTruncated }] = await Promise.all([view.all.get(), view.queues.get()]);
       const locks = scan.locks.map((one) => toRow(view, one, clock));
       return {
         locks: locks.sort(byUrgency).slice(0, maxRows),
         queues,
+        shards,
         isTruncated: scan.isTruncated || scan.locks.length > maxRows || isTruncated,
         isHidden: scan.isHidden,
       };

@@ -5,7 +5,7 @@ import type { Route } from "../http/routes.ts";
 import { validate } from "../http/validate.ts";
 import type { Explanation, TranslatedFinding } from "../shared/explanation.ts";
 
-const paramsSchema = z.object({ kind: z.enum(["lock", "election", "queue", "service"]), name: z.string() });
+const paramsSchema = z.object({ kind: z.enum(["lock", "election", "queue", "shards", "service"]), name: z.string() });
 
 export const explanationRoutes: readonly Route[] = [
   {

@@ -29,6 +29,7 @@ function guess(scope: RegistryScope, key: string, leaseId: bigint, value: string
   // A lock's value is holder metadata or empty. Any other value is an election candidate's.
   if (kind === "lock" && owner === undefined && value !== "") return { use: "election", name, owner: value };
   if (kind === "queue" || kind === "readyItem") return { use: "item", name, owner };
+  if (kind === "shards") return { use: kind, name, owner };
   // An instance can have an ID such as `read-1`, whereas a message can have any value.
   if (byValue !== undefined && kind !== "message") return byValue;
   return { use: kind === "flatLock" ? "lock" : kind, name, owner };

@@ -9,13 +9,15 @@ import {
   isFlatLock,
   parseHolder,
   type RecipeKey,
+  shardsPrefix,
   sharedLimitKey,
 } from "../../../../recipes/internal.ts";
 import { bytesCodec, type Client, type KeyValue, op } from "../../../../sdk/index.ts";
 import { isDenied } from "../../../../sdk/internal.ts";
+import { byteStringFrom, bytesOf, endOfPrefix } from "../../../lib/byte-string.ts";
 import { groupBy } from "../../../lib/collections/group-by.ts";
 import { mapConcurrently } from "../../../lib/map-concurrently.ts";
-import { listKeyLeases } from "../../diagnostics/key-leases.ts";
+import { type KeyLeasePage, listKeyLeases } from "../../diagnostics/key-leases.ts";
 import { ApiError } from "../http/api-error.ts";
 import type { LockKind } from "../shared/coordination.ts";
 
@@ -65,6 +67,7 @@ const maxConcurrentRequests = 32;
 const readsPerTxn = 100;
 const maxKeys = 2_000;
 const maxKeysBelow = 20_000;
+const pageKeys = 500;
 const maxValueLength = 1_000;
 
 export async function scanLeases(client: Client, signal: AbortSignal): Promise<LockScan> {
@@ -91,8 +94,7 @@ export async function scanPrefixes(
   prefixes: readonly string[],
   signal: AbortSignal,
 ): Promise<LockScan> {
-  const limit = maxKeysBelow;
-  const lists = await Promise.all(prefixes.map((prefix) => listKeyLeases(client, { prefix }, { limit, signal })));
+  const lists = await Promise.all(prefixes.map((prefix) => listBelow(client, prefix, signal)));
   const keys = lists.flatMap((list) => list.keys).flatMap(({ key, leaseId }) => lockKeys(key, leaseId));
   const isTruncated = lists.some(({ next }) => next !== undefined);
   return { locks: await assemble(client, await withLeases(client, keys, signal), signal), isTruncated, isHidden: true };
@@ -103,8 +105,8 @@ export async function scanPrefixes(
  * name.
  */
 export async function scanName(client: Client, name: string, signal: AbortSignal): Promise<readonly LockState[]> {
-  const ranges = [{ prefix: `${name}/` }, ...(isFlatLock(name) ? [name] : [])];
-  const lists = await Promise.all(ranges.map((range) => listKeyLeases(client, range, { limit: maxKeysBelow, signal })));
+  const flat = isFlatLock(name) ? [listKeyLeases(client, name, { limit: 1, signal })] : [];
+  const lists = await Promise.all([listBelow(client, `${name}/`, signal), ...flat]);
   if (lists.some(({ next }) => next !== undefined)) {
     // The listing was truncated and may have missed the holder, so fall back to a lease scan.
     const { locks, isTruncated, isHidden } = await scanLeases(client, signal);
@@ -122,6 +124,24 @@ export async function scanName(client: Client, name: string, signal: AbortSignal
     .filter((key) => key.name === name)
     .slice(0, maxKeys);
   return assemble(client, await withLeases(client, own, signal), signal);
+}
+
+/** Lists the keys under a prefix, but at most a page of each set of shards, which can have thousands of leased keys. */
+async function listBelow(client: Client, prefix: string, signal: AbortSignal): Promise<KeyLeasePage> {
+  const start = byteStringFrom(Buffer.from(prefix));
+  const end = endOfPrefix(start);
+  const keys: KeyLeasePage["keys"][number][] = [];
+  for (let from = start || "\0"; from.startsWith(start); ) {
+    if (keys.length >= maxKeysBelow) return { keys, next: bytesOf(from) };
+    const range = end === undefined ? { from: bytesOf(from) } : { from: bytesOf(from), to: bytesOf(end) };
+    const page = await listKeyLeases(client, range, { limit: pageKeys, signal });
+    keys.push(...page.keys);
+    if (page.next === undefined) break;
+    from = byteStringFrom(page.next);
+    const found = classifyKey(from, 0n);
+    if (found?.kind === "shards") from = endOfPrefix(shardsPrefix(found.name))!;
+  }
+  return { keys, next: undefined };
 }
 
 type LeasedKey = Omit<Found, keyof Lease>;

@@ -1,4 +1,4 @@
-// Request and response types of the API for locks, elections, semaphores and queues.
+// Request and response types of the API for locks, elections, semaphores, queues and shards.
 
 /**
  * - `lock`: a mutex, created by any client library.
@@ -54,9 +54,17 @@ export interface QueueRow {
   readonly deadLetters: number;
 }
 
+export interface ShardsRow {
+  readonly name: string;
+  readonly members: number;
+  /** Shards that have an owner. */
+  readonly owned: number;
+}
+
 export interface Coordination {
   readonly locks: readonly LockRow[];
   readonly queues: readonly QueueRow[];
+  readonly shards: readonly ShardsRow[];
   /** True if the scan or the list was truncated. */
   readonly isTruncated: boolean;
   /** True if permissions may have hidden some locks. */

@@ -1,5 +1,5 @@
 /** Resource kinds that the console can explain. */
-export type ExplainedKind = "lock" | "election" | "queue" | "service";
+export type ExplainedKind = "lock" | "election" | "queue" | "shards" | "service";
 
 /** A finding of `quorate doctor` or `quorate explain`, in the request's language. */
 export interface TranslatedFinding {

@@ -44,6 +44,7 @@ export type KeyUse =
   | "instance"
   | "item"
   | "message"
+  | "shards"
   /** An idempotency key, which lets a recipe determine whether its last write was applied. */
   | "receipt"
   | "key";

@@ -6,7 +6,7 @@ import { formatLeaseId } from "../../../../sdk/internal.ts";
 import { type Departures, readDepartures } from "../deleted-keys.ts";
 import { type Finding, finding } from "../finding.ts";
 
-export type Kind = "lock" | "election" | "queue" | "service" | "lease";
+export type Kind = "lock" | "election" | "queue" | "shards" | "service" | "lease";
 
 export interface Explanation {
   readonly kind: Kind;
@@ -26,7 +26,7 @@ export interface Explanation {
   };
 }
 
-/** A participant that owns a key: a lock holder or waiter, a candidate, a service instance or a queue consumer. */
+/** A participant that owns a key: a lock holder or waiter, a candidate, an instance, a consumer or a member. */
 export interface Participant {
   readonly role: "present" | "waiting" | "past";
   readonly key: string;
@@ -50,6 +50,7 @@ export interface Participant {
 export interface ExplainContext {
   readonly client: Client;
   readonly name: string;
+  readonly shard?: string | undefined;
   readonly signal: AbortSignal | undefined;
   readonly nowMs: number;
 }

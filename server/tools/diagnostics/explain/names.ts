@@ -24,13 +24,14 @@ export interface Known {
  */
 interface Guess {
   readonly name: string;
-  readonly kind: "lock" | "queue" | "key" | "unknown";
+  readonly kind: "lock" | "queue" | "shards" | "key" | "unknown";
   readonly info: KeyWithLease;
 }
 
 function guess(info: KeyWithLease): Guess {
   const { key, leaseId } = info;
   const found = classifyKey(key, leaseId);
+  if (found?.kind === "shards") return { name: found.name, kind: "shards", info };
   if (found?.kind === "queue" || found?.kind === "readyItem") return { name: found.name, kind: "queue", info };
   if (found?.kind === "readWriteLock" || found?.kind === "semaphore") return { name: found.name, kind: "lock", info };
   if (leaseId === 0n) return { name: key, kind: "key", info };

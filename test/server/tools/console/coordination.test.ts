@@ -1,9 +1,11 @@
 // Discovery of lock holders and waiters through their leases.
 import assert from "node:assert/strict";
+import { once } from "node:events";
 import { test } from "node:test";
-import { Election, Mutex, Queue, ReadWriteLock, Semaphore } from "../../../../recipes/index.ts";
+import { Election, Mutex, Queue, ReadWriteLock, Semaphore, startShards } from "../../../../recipes/index.ts";
 import { classifyKey } from "../../../../recipes/internal.ts";
 import { type Client, connect } from "../../../../sdk/index.ts";
+import { scanName, scanPrefixes } from "../../../../server/tools/console/live/lock-scan.ts";
 import { scanQueues } from "../../../../server/tools/console/live/queue-scan.ts";
 import type { ContenderInfo, Coordination, LockDetail } from "../../../../server/tools/console/shared/coordination.ts";
 import type { LeasePage } from "../../../../server/tools/console/shared/leases.ts";
@@ -31,6 +33,8 @@ test("recognizes the lock key layouts of all clients and tells them from other k
     "a/holders/694d7a1b-00ff": "semaphore a",
     "/locks/a": "flatLock /locks/a",
     "/tooz/locksa": "flatLock /tooz/locksa",
+    "a//shards/owners/694d7a1b": "shards a",
+    "/locks/a//shards/members/x": "shards /locks/a",
     "billing/10.0.0.7:80": "",
     "a/694d7a1c": "",
     "694d7a1b": "",
@@ -109,6 +113,33 @@ testEachStore("lists locks, elections, semaphores and queues with their holders 
   assert.deepEqual([isTruncated, isHidden], [false, false]);
 });
 
+testEachStore("lists sets of shards, and takes none of their keys for a lock or a queue", async (member) => {
+  await using client = await connect(member.endpoint);
+  await using server = await startConsole({ endpoints: member.endpoint });
+  const ids = ["read-1", "x//queue", "x/holders/y"];
+  await using rooms = startShards(client, "rooms", { shards: ids }, ({ signal }) => once(signal, "abort"));
+  await waitFor("all tasks run", () => rooms.running.length === 3);
+  const { locks, queues, shards } = (await callApi<Coordination>(server, "/coordination")).body;
+  assert.deepEqual([locks, queues, shards], [[], [], [{ name: "rooms", members: 1, owned: 3 }]]);
+  assert.match(JSON.stringify((await callApi(server, "/explanations/shards/rooms")).body), /Owned shards: 3/);
+});
+
+testEachStore("scans seek past the keys of shards", async ({ endpoint }) => {
+  await using client = await connect({ endpoints: endpoint, ...lenientLiveness });
+  const { signal } = new AbortController();
+  // More keys than a scan lists, behind the backlog of a queue with the same name.
+  await fill(client, "a//delayed/", 600);
+  await fill(client, "a//shards/owners/", 20_001);
+  await new Mutex(client, "a", { session: { ttl: "5m" } }).acquire();
+  for (const prefix of ["", "a/"]) {
+    const { locks, isTruncated } = await scanPrefixes(client, [prefix], signal);
+    assert.deepEqual([locks.map(({ name }) => name), isTruncated], [["a"], false]);
+  }
+  assert.equal((await scanName(client, "a", signal)).length, 1);
+  const { shards, isTruncated } = await scanQueues(client, "", signal);
+  assert.deepEqual([shards, isTruncated], [[{ name: "a", members: 0, owned: 20_001 }], false]);
+});
+
 testEachStore("force-releases a lock by deleting its key or revoking its lease", async (member) => {
   await using one = await connect(member.endpoint);
   await using two = await connect(member.endpoint);
@@ -163,12 +194,17 @@ testEachStore("a non-root user sees only the locks under readable prefixes", asy
   await users.grantRole("ann", "mine");
   await new Mutex(client, "mine/lock").acquire();
   await new Mutex(elsewhere, "theirs").acquire();
+  for (const name of ["mine/rooms", "rooms"]) {
+    for (const key of ["members/m", "owners/0", "owners/1"]) await client.kv.put(`${name}//shards/${key}`, "");
+  }
   await client.auth.enable();
   await using server = await startConsole({ endpoints: member.endpoint });
   const { cookie } = await callApi(server, "/login", { body: { name: "ann", password: "a" } });
   const { status, body } = await callApi<Coordination>(server, "/coordination", { cookie });
   assert.equal(status, 200, JSON.stringify(body));
   assert.deepEqual([body.locks.map(({ name }) => name), body.isHidden], [["mine/lock"], true]);
+  assert.deepEqual(body.shards, [{ name: "mine/rooms", members: 1, owned: 2 }]);
+  assert.match(JSON.stringify((await callApi(server, "/explanations/shards/rooms", { cookie })).body), /name\.denied/);
   assert.equal((await callApi(server, "/coordination/names/theirs", { cookie })).status, 403);
 });
 

@@ -1,5 +1,6 @@
 // The console and `explain` must recognize the keys that the recipes really write.
 import assert from "node:assert/strict";
+import { once } from "node:events";
 import { test } from "node:test";
 import {
   Counter,
@@ -9,6 +10,7 @@ import {
   Queue,
   ReadWriteLock,
   Semaphore,
+  startShards,
   Topic,
 } from "../../../../recipes/index.ts";
 import { classifyKey } from "../../../../recipes/internal.ts";
@@ -31,6 +33,14 @@ const fillQueue =
     await queue.take();
   };
 
+/** The IDs end like the keys of other recipes. */
+const runShards: Write = async (client, name) => {
+  const ids = ["read-1", "x/holders/y", "x//claims/y", "x//queue", "x/00100/0000000000000001", "x//shards/count"];
+  const shards = startShards(client, name, { shards: ids }, ({ signal }) => once(signal, "abort"));
+  await shards.waitForJoin();
+  for (const id of ids) await shards.waitForOwner(id);
+};
+
 /** For each recipe: how the console and `explain` call its leased keys. */
 const recipes: Record<string, readonly [Write, ...string[]]> = {
   mutex: [(client, name) => new Mutex(client, name).acquire(), "lock lock"],
@@ -42,6 +52,7 @@ const recipes: Record<string, readonly [Write, ...string[]]> = {
   topic: [(client, name) => new Topic(client, name).publish("a"), "message key"],
   counter: [(client, name) => new Counter(client, name).add(1n), "receipt key"],
   queue: [fillQueue("prefix"), "item queue", "receipt key"],
+  shards: [runShards, "shards shards"],
   goQueue: [fillQueue("go"), "item queue", "receipt key"],
 };
 
@@ -57,7 +68,11 @@ for (const [recipe, [write, ...expected]] of Object.entries(recipes)) {
         const known = (await identify(client, key))!;
         assert.equal(known.name, known.kind === "key" ? key : name, key);
         if (leaseId === 0n) {
-          assert.equal(known.kind, expected.includes("item queue") ? "queue" : "key", key);
+          assert.equal(
+            known.kind,
+            expected.includes("item queue") ? "queue" : recipe === "shards" ? "shards" : "key",
+            key,
+          );
           continue;
         }
         const { use, exactName } = useOf(client, key, leaseId, value);
@@ -76,7 +91,7 @@ test("an instance whose ID resembles a lock key is recognized by its value", () 
 });
 
 test("long keys do not cause catastrophic backtracking", () => {
-  for (const part of ["/", "/read-", "/holders/a", "/waiters/1-", "//writers/1-", "/00100"]) {
+  for (const part of ["/", "/read-", "/holders/a", "/waiters/1-", "//writers/1-", "/00100", "//shard"]) {
     for (const leaseId of [0n, 1n]) assert.equal(classifyKey(`__${part.repeat(200_000)}/`, leaseId), undefined);
   }
 });

@@ -55,6 +55,9 @@ test("explain repeats connection flags in its advice and uses color on a termina
 
   const missing = await runInProcess(["explain", "queue", "nowhere", "--endpoints", server.endpoint]);
   assert.equal(missing.status, 1);
+  await client.kv.put("rooms//shards/count", "2");
+  const shard = await runInProcess(["explain", "shards", "rooms", "--shard=1", "--endpoints", server.endpoint]);
+  assert.match(shard.stdout.toString(), /Shard 1 has no owner/);
   assert.equal((await runInProcess(["explain", "lock"])).status, 128);
 });
 

@@ -10,6 +10,7 @@ import {
   ReadWriteLock,
   Registry,
   Semaphore,
+  startShards,
   startSingleton,
 } from "../../../../recipes/index.ts";
 import { type Client, connect } from "../../../../sdk/index.ts";
@@ -131,6 +132,77 @@ eachServer((world) => {
     assert.deepEqual(busy.items, { ready: 1, claimed: 1, delayed: 0, deadLetters: 1 });
     assert.equal(busy.parties[0]?.pid, process.pid);
     await slow.done();
+  });
+
+  test("explains the members of a set of shards, a failing task, a hung shutdown and unowned shards", async () => {
+    const client = await world.connect();
+    const name = `${world.prefix()}rooms`;
+    const hanging = new AbortController();
+    const returned = once(hanging.signal, "abort");
+    let attempts = 0;
+    const rooms = startShards(
+      client,
+      name,
+      { shards: 7, address: "10.0.0.1:80", restartDelay: "1ms" },
+      ({ id, signal }) => {
+        if (id === "1" && attempts++ < 2) throw new Error("no database");
+        return id === "0" ? returned : once(signal, "abort");
+      },
+    );
+    rooms.on("failure", () => undefined);
+    try {
+      await waitFor("all tasks run", () => attempts === 3 && rooms.running.length === 7);
+      const running = await explain(client, "shards", name, { shard: "1" });
+      assert.deepEqual(codes(running), ["shards.fixed", "shards.owner", "shards.member", "shards.failing"]);
+      const who = `${running.parties[0]?.host} (pid ${process.pid}) [10.0.0.1:80]`;
+      assert.deepEqual(
+        running.findings.map(({ values }) => values),
+        [
+          { name, count: 7, members: 1 },
+          { id: "1", who, token: Number(rooms.local("1")!.token) },
+          { who, count: 7 },
+          { id: "1", who, failures: 2 },
+        ],
+      );
+      assert.equal(
+        adviceFor(await explain(client, "shards", `${name}s`), "near.shards"),
+        `quorate explain shards ${name}`,
+      );
+      void rooms.close();
+      await untilInLine(client, `${name}/`, 2);
+      const leaving = await explain(client, "shards", name, { shard: "1" });
+      assert.deepEqual(codes(leaving), ["shards.fixed", "shards.noOwner", "shards.noMember", "shards.leaving"]);
+      const [, , unowned, owner] = leaving.findings;
+      assert.deepEqual([unowned?.level, unowned?.values], ["problem", { count: 6, ids: "1, 2, 3, 4, 5, +1" }]);
+      assert.deepEqual(owner?.values, { who, ids: "0" });
+    } finally {
+      hanging.abort();
+      await rooms.close();
+    }
+  });
+
+  test("explains stuck tasks and a deleted count, and limits the list of members", async () => {
+    const client = await world.connect();
+    const name = `${world.prefix()}accounts`;
+    const put = (key: string, value: string) => client.kv.put(`${name}//shards/${key}`, value);
+    for (let index = 0; index < 22; index++) await put(`members/${index}`, index === 9 ? '{"stuck":["old"]}' : "");
+    assert.equal(codes(await explain(client, "shards", name))[0], "shards.noCount");
+    await put("count", "ids");
+    await put("ids/acme", "");
+    const explanation = await explain(client, "shards", name, { shard: "globex" });
+    const members = Array(20).fill("shards.member");
+    assert.deepEqual(codes(explanation), [
+      "shards.named",
+      "shards.unknown",
+      "shards.unowned",
+      ...members,
+      "shards.more",
+      "shards.stuck",
+    ]);
+    assert.deepEqual(
+      explanation.findings.slice(-2).map(({ values }) => values["count"] ?? values["ids"]),
+      [2, "old"],
+    );
   });
 
   test("explains a service's registered, deregistered and expired instances", async () => {

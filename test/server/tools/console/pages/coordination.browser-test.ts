@@ -1,6 +1,7 @@
-// Browser tests of the lock, election and queue pages.
+// Browser tests of the lock, election, queue and shards pages.
+import { once } from "node:events";
 import { test } from "node:test";
-import { Election, Mutex, Queue } from "../../../../../recipes/index.ts";
+import { Election, Mutex, Queue, startShards } from "../../../../../recipes/index.ts";
 import { connect } from "../../../../../sdk/index.ts";
 import { startTestServer } from "../../../../../server/testing/index.ts";
 import { startConsole } from "../console.ts";
@@ -20,6 +21,7 @@ test("lists holders and waiters, and force-releases a lock after confirmation", 
   next.catch(() => undefined);
   await new Election(one, "e/leader").campaign("<i>10.0.0.1</i>");
   await new Queue(one, "q/mails").add("a");
+  await startShards(two, "s/rooms", { shards: 3 }, ({ signal }) => once(signal, "abort")).waitForJoin();
   for (const colorScheme of ["light", "dark"] as const) {
     await using browserPage = await openPage(`${server.url}coordination`, {
       colorScheme,
@@ -33,6 +35,9 @@ test("lists holders and waiters, and force-releases a lock after confirmation", 
   const { page } = browserPage;
   await page.getByRole("link", { name: "q/mails" }).click();
   await page.getByText(": 1 ready").waitFor();
+  await page.goBack();
+  await page.getByRole("link", { name: "s/rooms" }).click();
+  await page.getByText("Shards: 3, members: 1").waitFor();
   await page.goBack();
   await page.getByRole("link", { name: "l/invoices" }).click();
   const holders = page.getByRole("table", { name: "Holders", exact: true });

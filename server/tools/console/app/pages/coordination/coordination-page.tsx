@@ -1,6 +1,6 @@
-// Lists locks, elections, semaphores and queues, or shows the one that the URL names.
+// Lists locks, elections, semaphores, queues and shards, or shows the one that the URL names.
 import type { JSX } from "preact";
-import type { ContenderInfo, Coordination, LockRow, QueueRow } from "../../../shared/coordination.ts";
+import type { ContenderInfo, Coordination, LockRow, QueueRow, ShardsRow } from "../../../shared/coordination.ts";
 import { texts } from "../../lib/language.ts";
 import { useLoaded } from "../../lib/load.ts";
 import { count } from "../../lib/number.ts";
@@ -13,8 +13,8 @@ import { Badge, Page, Section } from "../../ui/page.tsx";
 import { matcherOf, SearchField } from "../../ui/search-field.tsx";
 import { NameLink } from "../../ui/truncated-text.tsx";
 import { ContenderName, HeldFor, kindName } from "./contender.tsx";
+import { ExplainedPage } from "./explained-page.tsx";
 import { LockPage } from "./lock-page.tsx";
-import { QueuePage } from "./queue-page.tsx";
 
 const text = texts({
   en: {
@@ -24,6 +24,10 @@ const text = texts({
     locksCaption: "Holders and waiters",
     queues: "Queues",
     queuesCaption: "Item counts by queue",
+    shards: "Shards",
+    shardsCaption: "Members and owned shards by name",
+    members: "Members",
+    owned: "Owned shards",
     name: "Name",
     kind: "Type",
     holder: "Holder",
@@ -38,7 +42,8 @@ const text = texts({
     poison: "Dead letters",
     poisonHint: "These items exceeded their maximum number of attempts. Retry or delete them from your application.",
     none: "No locks or queues",
-    noneHint: "Locks, elections, semaphores and queues appear here while they are in use. To create a lock, run:",
+    noneHint:
+      "Locks, elections, semaphores, queues and shards appear here while they are in use. To create a lock, run:",
     noMatch: "No matches",
     clear: "Clear search",
     cut: "The list is truncated. Run quorate explain to inspect an entry by name.",
@@ -51,6 +56,10 @@ const text = texts({
     locksCaption: "持有者和等待者",
     queues: "队列",
     queuesCaption: "各队列的任务数",
+    shards: "分片",
+    shardsCaption: "各分片集的成员数和已持有的分片数",
+    members: "成员",
+    owned: "已持有的分片",
     name: "名称",
     kind: "类型",
     holder: "持有者",
@@ -65,7 +74,7 @@ const text = texts({
     poison: "死信",
     poisonHint: "这些任务已超过最大尝试次数。请在应用中重试或删除。",
     none: "暂无锁或队列",
-    noneHint: "锁、选举、信号量和队列在使用期间会显示在这里。运行以下命令可创建一个锁：",
+    noneHint: "锁、选举、信号量、队列和分片在使用期间会显示在这里。运行以下命令可创建一个锁：",
     noMatch: "没有匹配项",
     clear: "清除搜索",
     cut: "列表已截断。运行 quorate explain 可按名称查看。",
@@ -78,8 +87,10 @@ const maxRows = 300;
 
 /** `rest` is the lock name, split at slashes. */
 export function CoordinationPage({ rest }: { readonly rest: readonly string[] }): JSX.Element {
-  const queue = query.value.get("queue");
-  if (queue !== null) return <QueuePage name={queue} />;
+  for (const kind of ["queue", "shards"] as const) {
+    const name = query.value.get(kind);
+    if (name !== null) return <ExplainedPage kind={kind} name={name} />;
+  }
   return rest.length === 0 ? <Overview /> : <LockPage name={rest.join("/")} />;
 }
 
@@ -91,13 +102,14 @@ function Overview(): JSX.Element {
   const matches = matcherOf(search);
   const locks = (value?.locks ?? []).filter((row) => matches(textOf(row)));
   const queues = (value?.queues ?? []).filter(({ name }) => matches(name));
-  const isEmpty = value !== undefined && value.locks.length + value.queues.length === 0;
+  const shards = (value?.shards ?? []).filter(({ name }) => matches(name));
+  const isEmpty = value !== undefined && value.locks.length + value.queues.length + value.shards.length === 0;
   const t = text();
   return (
     <Page title={t.title} actions={<SearchField label={t.search} value={search} onSearch={setSearch} />}>
       <Progress error={error} loadedAtMs={loadedAtMs} />
       {isEmpty && <EmptyState title={t.none} hint={t.noneHint} command="quorate lock my-lock -- sleep 30" />}
-      {value !== undefined && !isEmpty && locks.length + queues.length === 0 && (
+      {value !== undefined && !isEmpty && locks.length + queues.length + shards.length === 0 && (
         <EmptyState title={t.noMatch}>
           <button type="button" onClick={() => setSearch("")}>
             {t.clear}
@@ -106,6 +118,7 @@ function Overview(): JSX.Element {
       )}
       {locks.length > 0 && <LockTable rows={locks.slice(0, maxRows)} elapsedMs={now.value - loadedAtMs} />}
       {queues.length > 0 && <QueueTable rows={queues.slice(0, maxRows)} />}
+      {shards.length > 0 && <ShardsTable rows={shards} />}
       {value !== undefined && (value.isTruncated || locks.length > maxRows) && <small>{t.cut}</small>}
       {value?.isHidden && <small>{t.hidden}</small>}
     </Page>
@@ -168,6 +181,27 @@ function Waiting({ row, elapsedMs }: { readonly row: LockRow; readonly elapsedMs
         <span class="sub minor">{text().longest(duration(longestWaitMs + elapsedMs))}</span>
       )}
     </>
+  );
+}
+
+function ShardsTable({ rows }: { readonly rows: readonly ShardsRow[] }): JSX.Element {
+  const t = text();
+  return (
+    <Section title={t.shards}>
+      <DataTable
+        caption={t.shardsCaption}
+        rows={rows}
+        keyOf={({ name }) => name}
+        columns={[
+          {
+            title: t.name,
+            cell: ({ name }) => <NameLink to={`/coordination?shards=${encodeURIComponent(name)}`} name={name} />,
+          },
+          { title: t.members, isNumber: true, cell: ({ members }) => count(members) },
+          { title: t.owned, isNumber: true, cell: ({ owned }) => count(owned) },
+        ]}
+      />
+    </Section>
   );
 }
 

@@ -15,6 +15,7 @@ const text = texts({
       instance: "instance",
       item: "queue item",
       message: "message",
+      shards: "shards",
       receipt: "idempotency key",
       key: "key",
     },
@@ -29,6 +30,7 @@ const text = texts({
       instance: "服务实例",
       item: "队列任务",
       message: "消息",
+      shards: "分片",
       receipt: "幂等键",
       key: "键",
     },
@@ -46,6 +48,8 @@ function pathOf({ use, exactName }: LeasedKey): string | undefined {
     case "semaphore":
     case "election":
       return pathTo("coordination", exactName);
+    case "shards":
+      return `/coordination?shards=${encodeURIComponent(exactName)}`;
     case "key":
       return `/keys?${new URLSearchParams({ key: exactName })}`;
     default:
