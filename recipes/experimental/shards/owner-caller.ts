@@ -1,7 +1,7 @@
 // The retry loop of calls to the owner of a shard. A call by name moves on to another instance. Here only one member can
 // serve the call, so it waits for the next owner instead.
 
-import { ClosedError, QuorateError, TimeoutError } from "../../../sdk/index.ts";
+import { type CallOptions, type Client, ClosedError, QuorateError, TimeoutError } from "../../../sdk/index.ts";
 import { onAbort } from "../../../sdk/internal/abort.ts";
 import { backoffMs } from "../../../sdk/internal/backoff.ts";
 import { sleep } from "../../../sdk/internal/clock.ts";
@@ -11,23 +11,33 @@ import { type Attempt, type Call, isUnconnected } from "../../registry/calls/con
 import type { Target } from "../../registry/calls/destination.ts";
 import type { CallPolicy } from "../../registry/calls/service-caller.ts";
 import { splitAddress } from "../../registry/records/address.ts";
-import type { ShardMap, ShardOwner } from "./shard-map.ts";
+
+interface Owner {
+  readonly address: string | undefined;
+  readonly token: bigint;
+}
+
+/** The part of a `ShardMap` that a call needs. */
+interface Owners {
+  readonly client: Client;
+  readonly name: string;
+  ownerOf(id: string): Owner | undefined;
+  waitForOwner(id: string, options: CallOptions): Promise<Owner>;
+  on(event: "change", listener: () => void): unknown;
+  off(event: "change", listener: () => void): unknown;
+}
 
 /** The server has not processed the request, so it may be retried whatever its method (RFC 9110, section 15.5.20). */
 const misdirectedStatus = 421;
 
 /** Attempts `call` on the owners of the shard `call.affinity`. Returns the last attempt, or throws if there was none. */
-export async function callOwner<A extends Attempt>(
-  map: ShardMap,
-  policy: CallPolicy,
-  call: Call<A, Target>,
-): Promise<A> {
+export async function callOwner<A extends Attempt>(map: Owners, policy: CallPolicy, call: Call<A, Target>): Promise<A> {
   const { clock, random } = map.client;
   const { affinity: id = "", signal } = call;
   const endMs = clock.nowMs() + toMs(policy.options.resolveTimeout ?? defaultTimeoutMs, "resolveTimeout");
   let last: A | undefined;
   for (let backoffs = 0, repeats = 0; ; ) {
-    let owner: ShardOwner;
+    let owner: Owner;
     try {
       owner = await map.waitForOwner(id, { signal, timeout: Math.max(1, Math.ceil(endMs - clock.nowMs())) });
     } catch (error) {

@@ -9,9 +9,14 @@ import { type Finding, finding } from "../finding.ts";
 import { describeHolder, type ExplainContext, type Explanation, maxListed, participantOf } from "./explanation.ts";
 
 const maxFindingsPerCode = 20;
+/** A failure rewrites the owner key. The longest backoff is a minute, and a task that has run for another has recovered. */
+const recoveredAfterMs = 120_000;
 
 /** Returns `undefined` if the name has no keys. */
-export async function explainShards({ client, name, shard, signal }: ExplainContext): Promise<Explanation | undefined> {
+export async function explainShards(context: ExplainContext): Promise<Explanation | undefined> {
+  const { client, name, shard, signal, nowMs } = context;
+  const isFailing = ({ failures, value }: Entry): boolean =>
+    failures > 0 && nowMs - Number(parseHolder(value)?.requestedAt) < recoveredAfterMs;
   await using map = await watchShards(client, name, { signal, timeout: "10s" });
   const { count, ids, members, owners } = map.keys;
   if (count === undefined && members.size + owners.size === 0) return undefined;
@@ -40,7 +45,7 @@ export async function explainShards({ client, name, shard, signal }: ExplainCont
       (member) => finding("problem", "shards.stuck", { who: describe(member), ids: listOf(member.stuck) }),
     ),
     ...bounded(
-      [...owners].filter(([, { failures }]) => failures > 0).sort(([, a], [, b]) => b.failures - a.failures),
+      [...owners].filter(([, owner]) => isFailing(owner)).sort(([, a], [, b]) => b.failures - a.failures),
       ([id, owner]) => finding("warning", "shards.failing", { id, who: describe(owner), failures: owner.failures }),
     ),
   ];

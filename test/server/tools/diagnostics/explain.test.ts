@@ -14,6 +14,7 @@ import {
   startSingleton,
 } from "../../../../recipes/index.ts";
 import { type Client, connect } from "../../../../sdk/index.ts";
+import { explainShards } from "../../../../server/tools/diagnostics/explain/shards.ts";
 import { type Explanation, explain } from "../../../../server/tools/diagnostics/index.ts";
 import { lenientLiveness } from "../../../sdk/harness.ts";
 import { testEachStore } from "../../../support/each-store.ts";
@@ -164,6 +165,8 @@ eachServer((world) => {
           { id: "1", who, failures: 2 },
         ],
       );
+      const later = await explainShards({ client, name, signal: undefined, nowMs: Date.now() + 120_000 });
+      assert.deepEqual(codes(later!), ["shards.fixed", "shards.member"]);
       assert.equal(
         adviceFor(await explain(client, "shards", `${name}s`), "near.shards"),
         `quorate explain shards ${name}`,
