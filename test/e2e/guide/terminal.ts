@@ -3,6 +3,8 @@ import { closeSync, openSync, readFileSync } from "node:fs";
 import { launch, type TestProcess } from "../../support/process.ts";
 
 const stopTimeoutMs = 30_000;
+/** The pages show the output on Quorate. On etcd, crash detection adds this documented warning. */
+const etcdWarning = /^.*failed to enable revokeOnDisconnect;.* the endpoint is etcd .*\n(\(Use `node --trace-.*\n)?/gm;
 
 /** Converts expected output to a regular expression. `…` matches any text within a line. */
 function patternOf(text: string): RegExp {
@@ -31,7 +33,7 @@ export class Terminal {
 
   /** The output that has not been consumed yet. */
   get rest(): string {
-    return readFileSync(this.#output, "utf8").slice(this.#consumed);
+    return readFileSync(this.#output, "utf8").replace(etcdWarning, "").slice(this.#consumed);
   }
 
   /** Whether any output has been consumed. */
