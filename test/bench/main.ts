@@ -17,6 +17,7 @@ import { runRealistic } from "./realistic/realistic.ts";
 import { recordUsage, runRecord } from "./record/record.ts";
 import { releasesUsage, runReleases } from "./releases/releases.ts";
 import { runSdk, sdkUsage } from "./sdk/sdk.ts";
+import { runShards, shardsUsage } from "./shards/shards.ts";
 
 const benchmarks = new Map([
   ["realistic", { run: runRealistic, usage: realisticUsage }],
@@ -26,6 +27,7 @@ const benchmarks = new Map([
   ["cli", { run: runCli, usage: cliUsage }],
   ["fleet", { run: runFleet, usage: fleetUsage }],
   ["crash", { run: runCrash, usage: crashUsage }],
+  ["shards", { run: runShards, usage: shardsUsage }],
   ["idle", { run: runIdle, usage: idleUsage }],
   ["memory", { run: runMemory, usage: memoryUsage }],
   ["discovery", { run: runDiscovery, usage: discoveryUsage }],
