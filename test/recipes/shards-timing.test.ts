@@ -5,13 +5,19 @@ import { test } from "node:test";
 import fc from "fast-check";
 import { assign } from "../../recipes/experimental/shards/assignment.ts";
 import type { Entry } from "../../recipes/experimental/shards/layout.ts";
-import { type ShardContext, type Shards, type ShardsOptions, startShards } from "../../recipes/index.ts";
-import type { Client } from "../../sdk/index.ts";
+import {
+  defaultSession,
+  type ShardContext,
+  type Shards,
+  type ShardsOptions,
+  startShards,
+} from "../../recipes/index.ts";
+import { type Client, op } from "../../sdk/index.ts";
 import { createDeferred } from "../../sdk/internal/abort.ts";
 import { simulate } from "../support/simulation.ts";
 import { sleep, waitFor } from "../support/wait.ts";
 
-const untilAborted = ({ signal }: ShardContext) => signal.aborted || once(signal, "abort");
+const untilAborted = async ({ signal }: ShardContext) => signal.aborted || once(signal, "abort");
 const sharesOf = (...members: Shards[]): string => String(members.map(({ running }) => running.length));
 
 test("from any state, the assignments reach even shares with the fewest moves, and no two claims collide", () => {
@@ -119,7 +125,7 @@ simulate("a task that ignores its signal keeps its shard and is reported, and th
   const second = fleet({ shards: 6 }).join(await simulation.connect());
   await sleep(40_000);
   assert.equal(sharesOf(first, second), "4,2");
-  assert.equal(first.local(hung!), undefined);
+  assert.equal(await first.runLocal(hung!, () => assert.fail()), false);
   assert.match(String(simulation.warnings), new RegExp(`shard s/${hung} is still running after \\d+ s`));
   assert.deepEqual(
     [...second.keys.members.values()].flatMap(({ stuck }) => stuck),
@@ -155,3 +161,93 @@ simulate("an outage stops all tasks, and a shard starts again only after its pre
   hang.resolve();
   await waitFor("the restart", () => runs.length === 4);
 });
+
+simulate("frequent restarts starve no shard", async ({ connect }) => {
+  const started = new Set<string>();
+  startShards(await connect(), "s", { shards: 30, startsPerSecond: 5 }, ({ id }) => started.add(id));
+  await waitFor("every shard", () => started.size === 30);
+});
+
+simulate("a member that keeps joining and leaving does not prevent a rebalance", async ({ connect }) => {
+  const { join } = fleet({ shards: 12 });
+  const first = join(await connect());
+  await waitFor("the tasks", () => first.running.length === 12);
+  const [second, flapping] = [join(await connect()), await connect()];
+  for (let round = 0; round < 12; round++) {
+    const member = join(flapping);
+    await sleep(1000);
+    await member.close();
+    await sleep(3000);
+  }
+  assert.equal(sharesOf(first, second), "6,6");
+});
+
+simulate("no task is stopped while the store is full", async ({ connect }) => {
+  const { startsMs, join } = fleet({ shards: 6 });
+  const client = await connect();
+  const first = join(client);
+  await waitFor("the tasks", () => first.running.length === 6);
+  const second = join(await connect());
+  await second.waitForJoin();
+  const alarm = { memberId: 1n, alarm: "NOSPACE" } as const;
+  await client.maintenance.raiseAlarm(alarm);
+  await sleep(8000);
+  await assert.rejects(client.kv.put("key", ""), { code: "NO_SPACE" });
+  assert.equal(sharesOf(first, second), "6,0");
+  await client.maintenance.disarmAlarm(alarm);
+  await waitFor("the move", () => sharesOf(first, second) === "3,3");
+  assert.equal(startsMs.length, 9);
+});
+
+simulate("no task is stopped for a member whose tasks of a lost session still run", async ({ start, connect }) => {
+  const { client, proxy } = await start();
+  const hang = createDeferred<void>();
+  const first = startShards(client, "s", { shards: 4 }, (shard) => hang.promise.then(() => untilAborted(shard)));
+  await waitFor("the tasks", () => first.running.length === 4);
+  proxy.blackhole();
+  const second = fleet({ shards: 4 }).join(await connect());
+  await waitFor("the takeover", () => second.running.length === 4);
+  proxy.heal();
+  await sleep(20_000);
+  assert.deepEqual([second.keys.members.size, second.running.length], [2, 4]);
+  hang.resolve();
+  await waitFor("the move", () => sharesOf(first, second) === "2,2");
+});
+
+for (const closed of ["member", "session"]) {
+  simulate(
+    `closing the ${closed} hands each shard over when its task and callbacks have returned`,
+    async ({ connect }) => {
+      const { join } = fleet({ shards: 4 });
+      const client = await connect();
+      const first = join(client);
+      await waitFor("the tasks", () => first.running.length === 4);
+      const second = join(await connect());
+      const request = createDeferred<void>();
+      const handled = first.runLocal("2", ({ commit }) =>
+        request.promise.then(() => commit(client.txn().then(op.put("a", "")))),
+      );
+      const closing = (closed === "member" ? first : await defaultSession(client)).close();
+      await sleep(2000);
+      assert.deepEqual(second.running, ["0", "1", "3"]);
+      request.resolve();
+      assert.equal(await handled, true);
+      await closing;
+      await waitFor("the last move", () => second.running.includes("2"));
+    },
+  );
+}
+
+simulate(
+  "a member adds its IDs again after the store was emptied, but not after their removal",
+  async ({ connect }) => {
+    const client = await connect();
+    const member = fleet({ shards: ["a", "b"] }).join(client);
+    await waitFor("the tasks", () => member.running.length === 2);
+    for (const id of member.ids) await member.remove(id);
+    await sleep(10_000);
+    assert.deepEqual(member.ids, []);
+    await client.kv.delete({ prefix: "s/" });
+    await waitFor("the tasks", () => member.running.length === 2);
+  },
+);

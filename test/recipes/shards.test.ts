@@ -81,7 +81,7 @@ eachTarget((world) => {
     assert.deepEqual([...ended], [["a/b", "removed"]]);
     assert.deepEqual(member.ownerOf("late"), { address: undefined, token, isLocal: true });
     assert.deepEqual(await observer.waitForOwner("late"), { address: undefined, token, isLocal: false });
-    assert.equal(member.local("late")?.token, token);
+    assert.equal(await member.runLocal("late", (shard) => assert.equal(shard.token, token)), true);
     await assert.rejects(observer.waitForOwner("a/b"), { code: "NOT_FOUND" });
     await assert.rejects(observer.fetch("a/b", "/"), { code: "NOT_FOUND" });
     await assert.rejects(observer.fetch("late", "/"), { code: "NO_INSTANCES", message: /no `address` option/ });
@@ -102,7 +102,7 @@ eachTarget((world) => {
       assert.equal((await closed)[0].code, "CONFLICT");
       assert.equal(hasRun, false);
     }
-    assert.equal(member.local("0")?.token, token);
+    assert.equal(await member.runLocal("0", (shard) => assert.equal(shard.token, token)), true);
     await assert.rejects(member.add("4"), { code: "CONFLICT" });
   });
 
@@ -153,9 +153,8 @@ eachTarget((world) => {
       (who: string): Handler =>
       async (request, response, shards) => {
         if (who === "a") arrived.resolve(await shards.close());
-        if (shards.local("0") === undefined) return response.writeHead(421).end();
-        log.push(`${who} ${request.url} ${await request.toArray()}`);
-        return response.end(who);
+        const work = async () => log.push(`${who} ${request.url} ${await request.toArray()}`);
+        response.writeHead((await shards.runLocal("0", work)) ? 200 : 421).end(who);
       };
     await using a = await serve(client, name, { shards: 1 }, handle("a"));
     await waitFor("the task", () => a.shards.running.length === 1);
@@ -191,6 +190,17 @@ eachTarget((world) => {
       assert.equal(await results[1], fault === "is down" ? "b POST" : "CONNECTION_FAILED unknown");
     });
   }
+
+  test("an owner can respond after its shard is gone, and a redirect is returned", async () => {
+    const [client, name] = [await world.connect(), `${world.prefix()}s`];
+    await using observer = await watchShards(client, name);
+    await using _a = await serve(client, name, { shards: ["x"] }, async (_, response) => {
+      await observer.remove("x");
+      response.writeHead(303, { location: "http://files.example/x" }).end();
+    });
+    assert.equal((await observer.fetch("x", "/", { method: "DELETE" })).status, 303);
+    await assert.rejects(observer.fetch("x", "http://host/"), { code: "INVALID_ARGUMENT" });
+  });
 
   test("a call ends with the last refusal at its resolveTimeout, and at once with its signal", async () => {
     const [client, name] = [await world.connect(), `${world.prefix()}s`];

@@ -10,6 +10,8 @@ export interface Assignment {
   readonly claims: readonly string[];
   /** The number of members above their quota, per member below it. */
   readonly sendersPerReceiver: number;
+  /** Whether a member below its quota might not start a shard that moves to it. */
+  readonly hasBlockedReceiver: boolean;
 }
 
 /**
@@ -39,6 +41,7 @@ export function assign(
     });
   const { quota = 0, claims = [] } = shares.find(({ member }) => member === self) ?? {};
   const senders = shares.filter(({ excess }) => excess > 0).length;
-  const receivers = shares.filter(({ excess }) => excess < 0).length;
-  return { quota, claims, sendersPerReceiver: senders / Math.max(1, receivers) };
+  const receivers = shares.filter(({ excess }) => excess < 0);
+  const hasBlockedReceiver = receivers.some(({ member }) => members.get(member)!.isBlocked);
+  return { quota, claims, sendersPerReceiver: senders / Math.max(1, receivers.length), hasBlockedReceiver };
 }

@@ -40,11 +40,15 @@ export interface Entry extends Pick<KeyValue, "value" | "leaseId" | "createRevis
   readonly failures: number;
   /** Of a member: the shards whose tasks ignore their signals. */
   readonly stuck: readonly string[];
+  /** Of a member: whether it is about to move running tasks. */
+  readonly isSending: boolean;
+  /** Of a member: whether tasks of a lost session still run there, so that it could not start their shards. */
+  readonly isBlocked: boolean;
 }
 
 /** Any value is accepted: an owner key blocks its shard, whoever wrote it. */
 export function toEntry({ value, leaseId, createRevision, modRevision }: KeyValue): Entry {
-  const { member, address, failures, stuck } = parseFields(value);
+  const { member, address, failures, stuck, isSending, isBlocked } = parseFields(value);
   return {
     value,
     leaseId,
@@ -54,6 +58,8 @@ export function toEntry({ value, leaseId, createRevision, modRevision }: KeyValu
     address: typeof address === "string" ? address : undefined,
     failures: typeof failures === "number" ? failures : 0,
     stuck: Array.isArray(stuck) ? stuck.map(String) : [],
+    isSending: isSending === true,
+    isBlocked: isBlocked === true,
   };
 }
 

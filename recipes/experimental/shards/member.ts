@@ -3,6 +3,7 @@
 // - A claim also compares the member key. A view without that key therefore has every claim that will ever be applied.
 // - The next writes are planned from a view that includes the previous ones.
 
+import { isDeepStrictEqual } from "node:util";
 import { type Compare, compare, type Op, op, type Txn } from "../../../sdk/index.ts";
 import { isUnconfirmed } from "../../errors.ts";
 import { describeHolder, uniquePart } from "../../ownership/contenders.ts";
@@ -15,7 +16,8 @@ import type { ShardMap } from "./shard-map.ts";
 /** What the member's keys should become. */
 export interface Plan {
   readonly isLeaving: boolean;
-  readonly stuck: readonly string[];
+  /** The fields of the member key. */
+  readonly status: Pick<Entry, "stuck" | "isSending" | "isBlocked">;
   readonly claims: readonly string[];
   /** Owner keys that no task uses or will use. */
   readonly releases: readonly (readonly [id: string, token: bigint])[];
@@ -57,7 +59,7 @@ export class Member implements Disposable {
   /** Sends the next writes of `plan`, and waits for the view to show a change. Returns `false` if there are none. */
   async write(plan: Plan, signal: AbortSignal): Promise<boolean> {
     const { client, keys, changed } = this.#map;
-    const writes = this.#nextWrites(plan).slice(0, maxWritesPerTxn);
+    const writes = this.#nextWrites(plan);
     if (writes.length === 0) return false;
     const plannedRevision = keys.revision;
     const batch = client.txn().then(...writes.map((write) => write.asOp()));
@@ -76,21 +78,26 @@ export class Member implements Disposable {
   }
 
   /** Deletes are sent alone, because a full store rejects a transaction that has a put. */
-  #nextWrites({ isLeaving, stuck, claims, releases, rewrites }: Plan): readonly Write[] {
+  #nextWrites({ isLeaving, status, claims, releases, rewrites }: Plan): readonly Write[] {
     const { client, name, keys } = this.#map;
     const { entry } = this;
     const remove = (key: string, revision: bigint): Write => client.txn().if(isAt(key, revision)).then(op.delete(key));
-    const deletes = releases.map(([id, token]) => remove(shardKey(name, "owners", id), token));
+    const deletes = releases
+      .slice(0, maxWritesPerTxn)
+      .map(([id, token]) => remove(shardKey(name, "owners", id), token));
     if (isLeaving) return entry === undefined ? deletes : [remove(this.#key, entry.modRevision), ...deletes];
     if (deletes.length > 0) return deletes;
     if (keys.count === undefined) return this.#storeCount();
-    if (entry === undefined) return [this.#put(this.#key, 0n, {}).if(compare(countKey(name)).value("==", this.#count))];
+    if (entry === undefined)
+      return [this.#put(this.#key, 0n, status).if(compare(countKey(name)).value("==", this.#count))];
     const isMember = compare(this.#key).createRevision("==", entry.createRevision);
-    return [
-      ...(String(stuck) === String(entry.stuck) ? [] : [this.#put(this.#key, entry.modRevision, { stuck })]),
-      ...claims.map((id) => this.#put(shardKey(name, "owners", id), 0n, {}).if(isMember)),
-      ...rewrites.map(([id, token, failures]) => this.#put(shardKey(name, "owners", id), token, { failures })),
-    ];
+    if (!isDeepStrictEqual(entry, { ...entry, ...status })) return [this.#put(this.#key, entry.modRevision, status)];
+    const ownerKey = (id: string): string => shardKey(name, "owners", id);
+    if (claims.length > 0)
+      return claims.slice(0, maxWritesPerTxn).map((id) => this.#put(ownerKey(id), 0n, {}).if(isMember));
+    return rewrites
+      .slice(0, maxWritesPerTxn)
+      .map(([id, token, failures]) => this.#put(ownerKey(id), token, { failures }));
   }
 
   /** While tasks run, only their members may store a deleted count again. Two counts would give one key two owners. */

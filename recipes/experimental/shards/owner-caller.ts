@@ -1,7 +1,7 @@
 // The retry loop of calls to the owner of a shard. A call by name moves on to another instance. Here only one member can
 // serve the call, so it waits for the next owner instead.
 
-import { type CallOptions, type Client, ClosedError, QuorateError, TimeoutError } from "../../../sdk/index.ts";
+import { type CallOptions, type Client, QuorateError } from "../../../sdk/index.ts";
 import { onAbort } from "../../../sdk/internal/abort.ts";
 import { backoffMs } from "../../../sdk/internal/backoff.ts";
 import { sleep } from "../../../sdk/internal/clock.ts";
@@ -14,7 +14,6 @@ import { splitAddress } from "../../registry/records/address.ts";
 
 interface Owner {
   readonly address: string | undefined;
-  readonly token: bigint;
 }
 
 /** The part of a `ShardMap` that a call needs. */
@@ -35,48 +34,54 @@ export async function callOwner<A extends Attempt>(map: Owners, policy: CallPoli
   const { clock, random } = map.client;
   const { affinity: id = "", signal } = call;
   const endMs = clock.nowMs() + toMs(policy.options.resolveTimeout ?? defaultTimeoutMs, "resolveTimeout");
-  let last: A | undefined;
-  for (let backoffs = 0, repeats = 0; ; ) {
-    let owner: Owner;
-    try {
-      owner = await map.waitForOwner(id, { signal, timeout: Math.max(1, Math.ceil(endMs - clock.nowMs())) });
-    } catch (error) {
-      if (last !== undefined && (error instanceof TimeoutError || error instanceof ClosedError)) return last;
-      last?.discard?.();
-      throw error;
-    }
-    last?.discard?.();
-    const { address, token } = owner;
+  const timeout = (): number => Math.max(1, Math.ceil(endMs - clock.nowMs()));
+  let owner = await map.waitForOwner(id, { signal, timeout: timeout() });
+  for (let backoffs = 0, sent = 0; ; ) {
+    const { address } = owner;
     if (address === undefined) {
-      throw new QuorateError("NO_INSTANCES", `the owner of shard ${map.name}/${id} has no \`address\` option`);
+      const text = `the owner of shard ${map.name}/${id} has no \`address\` option`;
+      throw new QuorateError("NO_INSTANCES", text, { outcome: sent > 0 ? "unknown" : "notApplied" });
     }
+    // The former owner can still respond until another member has taken over.
     using replaced = anySignal(signal);
-    const onChange = (): void => void (map.ownerOf(id)?.token === token || replaced.abort(null));
+    const onChange = (): void => void ((map.ownerOf(id)?.address ?? address) === address || replaced.abort(null));
     map.on("change", onChange);
     try {
-      last = await attemptOn(address, call, replaced.signal);
+      const mayRepeat = call.isRepeatable && sent + 1 < policy.maxAttempts;
+      const last = await attemptOn(address, call, replaced.signal, mayRepeat);
       const { end, httpStatus, pushback } = last;
       const isRefused = isUnconnected(end) || (httpStatus === misdirectedStatus && !call.isStream);
       // As in a call by name, a slow or overloaded member gets no more load.
       const mayHeal = end === "reset" || (replaced.aborted && (end === "timeout" || end === "unavailable"));
-      const isRepeated = mayHeal && call.isRepeatable && pushback === undefined && ++repeats < policy.maxAttempts;
-      if (isRefused ? clock.nowMs() >= endMs : !isRepeated) return last;
+      if (isRefused ? clock.nowMs() >= endMs : !(mayRepeat && mayHeal && pushback === undefined)) return last;
+      if (!isRefused) sent += 1;
       await sleep(clock, backoffMs(policy.backoff, ++backoffs, random), replaced);
       if (replaced.aborted) backoffs = 0;
+      const [next] = await Promise.allSettled([map.waitForOwner(id, { signal, timeout: timeout() })]);
+      // Without a next owner, the last result says best what has become of the request.
+      if (next.status === "rejected" && !signal?.aborted) return last;
+      last.discard?.();
+      if (next.status === "rejected") throw next.reason;
+      owner = next.value;
     } finally {
       map.off("change", onChange);
     }
   }
 }
 
-/** Once the shard has passed on, a frozen member must not delay a request that its successor can serve. */
-async function attemptOn<A extends Attempt>(address: string, call: Call<A, Target>, replaced: AbortSignal) {
+/** A frozen member must not delay a request that its successor can serve. */
+async function attemptOn<A extends Attempt>(
+  address: string,
+  call: Call<A, Target>,
+  replaced: AbortSignal,
+  mayRepeat: boolean,
+) {
   let giveUp: (() => void) | undefined;
   const stopListening = onAbort(replaced, () => call.signal?.aborted || giveUp?.());
   const gate = {
     connecting: (cancel: () => void) => void (giveUp = cancel),
     connected(abandon: () => void): boolean {
-      giveUp = call.isRepeatable ? abandon : undefined;
+      giveUp = mayRepeat ? abandon : undefined;
       return true;
     },
   };

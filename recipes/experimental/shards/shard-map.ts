@@ -7,6 +7,7 @@ import {
   ClosedError,
   type Compare,
   compare,
+  InvalidArgumentError,
   op,
   QuorateError,
 } from "../../../sdk/index.ts";
@@ -14,11 +15,11 @@ import { ContextEmitter } from "../../../sdk/internal/async-context.ts";
 import { checkCallOptions, checkOptions, checkType } from "../../../sdk/internal/options.ts";
 import { safeEmit } from "../../../sdk/internal/safe-emit.ts";
 import { warnFor } from "../../../sdk/internal/warn.ts";
-import { withOutcome } from "../../errors.ts";
+import { isUnconfirmed, withOutcome } from "../../errors.ts";
 import { checkClient } from "../../internal/check-client.ts";
 import { Condition } from "../../internal/condition.ts";
 import { ListWatch } from "../../internal/list-watch.ts";
-import { readTxn, retry, type WaitDeadline, waitForCluster } from "../../internal/waiting.ts";
+import { pendingWriteError, readTxn, retry, type WaitDeadline, waitForCluster } from "../../internal/waiting.ts";
 import { checkedName, lenientText } from "../../ownership/contenders.ts";
 import { FetchClient, type FetchOptions, type ServiceRequestInit } from "../../registry/calls/service-fetch.ts";
 import { checkId, countKey, maxShards, namedCount, ShardState, shardKey, shardsPrefix } from "./layout.ts";
@@ -46,7 +47,7 @@ export interface ShardOwner {
 export interface ShardMapOptions {
   /**
    * Options of {@link ShardMap.fetch}. `resolveTimeout` (default: `"30s"`) limits the wait for an owner that accepts the
-   * request. `retry.budget` is rejected.
+   * request. The certificate of a member must have the name `tls.servername`, by default `shards`. `retry.budget` is rejected.
    */
   readonly fetch?: Pick<FetchOptions, "attemptTimeout" | "connectTimeout" | "resolveTimeout" | "retry" | "tls">;
 }
@@ -83,6 +84,7 @@ export class ShardMap
   /** @internal Why this object has ended. */
   protected endError: QuorateError | undefined;
   readonly #fetch: FetchClient;
+  readonly #origin: string;
   #isClosed = false;
 
   /** @internal Use {@link watchShards}. */
@@ -96,6 +98,7 @@ export class ShardMap
     this.name = checkedName(name);
     this.client = client;
     this.keys = new ShardState(name);
+    this.#origin = fetch.tls === undefined ? "http://shards" : "https://shards";
     this.#fetch = new FetchClient(fetch, (policy) => ({
       serviceHosts: new Map(),
       isClosed: false,
@@ -141,7 +144,7 @@ export class ShardMap
     throw new QuorateError("FAILED_PRECONDITION", `failed to hash a key: no member of ${this.name} has set a count`);
   }
 
-  /** Returns the owner of a shard, or `undefined` if it has none. It is a hint: the owner must check {@link Shards.local}. */
+  /** Returns the owner of a shard, or `undefined` if it has none. It is a hint: the owner must check with {@link Shards.runLocal}. */
   ownerOf(id: string): ShardOwner | undefined {
     checkId(id);
     const owner = this.keys.ids.has(id) ? this.keys.owners.get(id) : undefined;
@@ -180,18 +183,23 @@ export class ShardMap
   }
 
   /**
-   * Sends an HTTP request to the owner of a shard. `url` is a path, or a URL whose host is only used for the `Host` header
-   * and TLS. A request that could not be sent or got the status 421 is retried until an owner accepts it. An idempotent one
-   * is also retried after a reset, and if the shard passes on before the response. The last response is returned, whatever
-   * its status.
+   * Sends an HTTP request to the owner of a shard, with TLS if the option `fetch.tls` is set. A request that could not be
+   * sent or got the status 421 is retried until an owner accepts it. An idempotent one is also retried after a reset, and if
+   * another member takes over before the response. The last response is returned, even if it is a redirect.
    *
+   * @param path Starts with a slash, and may have a query.
    * @throws {QuorateError} There is no response; see {@link ServiceFetch}. `NOT_FOUND` if the shard does not exist.
    */
-  async fetch(id: string, url: string | URL, init: Omit<ServiceRequestInit, "affinity"> = {}): Promise<Response> {
+  async fetch(
+    id: string,
+    path: string,
+    init: Omit<ServiceRequestInit, "affinity" | "redirect"> = {},
+  ): Promise<Response> {
     checkId(id);
+    checkType(path, "string", "path");
+    if (!path.startsWith("/")) throw new InvalidArgumentError("invalid path: expected a leading slash");
     if (this.#isClosed) throw this.closedError;
-    const target = typeof url === "string" && url.startsWith("/") ? `http://shards${url}` : url;
-    return this.#fetch.fetch(target, { ...init, affinity: id });
+    return this.#fetch.fetch(this.#origin + path, { ...init, affinity: id, redirect: "manual" });
   }
 
   /**
@@ -285,7 +293,9 @@ export class ShardMap
     const writes = isAdded
       ? [...idKeys.map((key) => op.put(key, "")), setCountIf(count.missing())]
       : [...idKeys.map((key) => op.delete(key)), setCountIf(count.value("==", namedCount))];
-    for (;;) {
+    let mayBeApplied = false;
+    const onFailure = (error: unknown): void => void (mayBeApplied ||= isUnconfirmed(error));
+    const attempt = async () => {
       const { responses, revision } = await readTxn(client, deadline, [op.get(countKey(name), { codec: lenientText })]);
       const stored = responses[0]?.value ?? this.count ?? namedCount;
       if (stored !== namedCount)
@@ -295,7 +305,12 @@ export class ShardMap
         .txn()
         .if(...unchanged)
         .then(...writes);
-      const result = await retry(deadline, (signal) => txn.commit({ signal }));
+      return retry(deadline, (signal) => txn.commit({ signal }), { onFailure });
+    };
+    for (;;) {
+      const result = await attempt().catch((error: unknown) => {
+        throw mayBeApplied && !isUnconfirmed(error) ? pendingWriteError(error) : error;
+      });
       if (!result.succeeded) continue;
       const isShown = (): boolean =>
         keys.revision >= result.revision || ids.every((id) => keys.ids.has(id) === isAdded);

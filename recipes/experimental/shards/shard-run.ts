@@ -48,8 +48,13 @@ export class ShardStopError extends QuorateError {
   }
 
   override readonly name = "ShardStopError";
-  /** `moving`: another member takes over. `removed`: the shard no longer exists. `closing`: this member is leaving. */
-  readonly reason: "moving" | "removed" | "closing";
+  /**
+   * - `moving`: another member takes over.
+   * - `removed`: the shard no longer exists.
+   * - `closing`: this member is leaving.
+   * - `restarting`: the task has ended by itself, so the callbacks of {@link Shards.runLocal} must end too.
+   */
+  readonly reason: "moving" | "removed" | "closing" | "restarting";
 
   constructor(subject: string, reason: ShardStopError["reason"]) {
     super("ABORTED", `shard ${subject} ${reason === "removed" ? "was" : "is"} ${reason}`);
@@ -67,6 +72,7 @@ export class ShardRun {
   readonly #subject: string;
   readonly #startMs: number;
   readonly #stopping = createDeadlineSignal(() => this.#check());
+  readonly #callbacks = new Set<Promise<unknown>>();
   #lost: OwnershipLostError | undefined;
 
   constructor(session: Session, name: string, id: string, token: bigint) {
@@ -104,10 +110,19 @@ export class ShardRun {
       } catch (error) {
         return isCausedByAbort(signal, error) ? undefined : { error };
       } finally {
+        this.stop("restarting");
+        await Promise.allSettled(this.#callbacks);
         for (const remove of listeners) remove();
         this.#end("released");
       }
     });
+  }
+
+  /** Runs `callback` as part of the task. Only valid while the signal has not aborted. */
+  async join(callback: (shard: ShardContext) => unknown): Promise<void> {
+    const running = this.session.client.work.within(this.label, () => callback(this.context));
+    this.#callbacks.add(running);
+    await running.finally(() => this.#callbacks.delete(running));
   }
 
   /** Asks the task to return. It keeps the shard until then. */

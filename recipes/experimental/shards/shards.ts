@@ -16,11 +16,13 @@ import { BackgroundTask } from "../../internal/background.ts";
 import { emitFailure } from "../../internal/callbacks.ts";
 import {
   anySignal,
+  type CombinedSignal,
   cleanupTimeoutMs,
   isRetryable,
   WaitDeadline,
   waitForCluster,
   waitForCompletion,
+  waitForOthers,
 } from "../../internal/waiting.ts";
 import type { RecipeOptions } from "../../options.ts";
 import { advertisedAddress } from "../../registry/records/address.ts";
@@ -62,7 +64,7 @@ export interface ShardsOptions extends RecipeOptions, ShardMapOptions {
 type Task = (shard: ShardContext) => unknown;
 
 /** A plan visits every shard, so the events of this period share one. */
-const planIntervalMs = 10;
+const planIntervalMs = (shards: number): number => Math.max(10, shards / 100);
 
 /** Validates the options before the base class starts its watch. */
 function readOptions(client: Client, options: ShardsOptions, task: Task) {
@@ -111,6 +113,8 @@ export class Shards extends ShardMap {
   readonly #stopped: Promise<void>;
   /** The last failure of a request, until the view changes. */
   #lastError: unknown;
+  /** The IDs of the option `shards` that are still to be added. */
+  #unadded: string[];
   #member: Member | undefined;
   #planner: BackgroundTask | undefined;
 
@@ -120,6 +124,7 @@ export class Shards extends ShardMap {
     super(client, name, options);
     this.#settings = settings;
     this.#task = task;
+    this.#unadded = [...settings.initialIds];
     this.#warn = warnFor(client, "QuorateJobWarning", this);
     this.#warnOfFailure = throttle(client.clock, this.#warn);
     this.#warnOfStuck = throttle(client.clock, this.#warn);
@@ -139,12 +144,19 @@ export class Shards extends ShardMap {
   }
 
   /**
-   * Returns the context of a shard's task if it runs here and its signal has not aborted. A request handler calls this
-   * before it does any work, and responds with the status 421 if the result is `undefined`.
+   * Calls `callback` with the context of a shard's task, if that runs here and its signal has not aborted. The shard moves
+   * only after `callback` has settled too, so its commits succeed. It must end when the signal aborts.
+   *
+   * @returns Whether `callback` was called. If not, a request handler responds with the status 421.
+   * @throws The error of `callback`, which does not end the task.
    */
-  local(id: string): ShardContext | undefined {
-    const context = this.#pool.runs.get(id)?.context;
-    return context?.signal.aborted ? undefined : context;
+  async runLocal(id: string, callback: (shard: ShardContext) => unknown): Promise<boolean> {
+    checkId(id);
+    checkType(callback, "function", "callback");
+    const run = this.#pool.runs.get(id);
+    if (run === undefined || run.context.signal.aborted) return false;
+    await run.join(callback);
+    return true;
   }
 
   /**
@@ -192,6 +204,8 @@ export class Shards extends ShardMap {
   protected override onBatch(): void {
     const stored = this.keys.count;
     this.#lastError = undefined;
+    // The store was emptied, or replaced by a new one.
+    if (stored === undefined && this.keys.ids.size === 0) this.#unadded = [...this.#settings.initialIds];
     this.#wake();
     if (stored === undefined || stored === this.count) return;
     const describe = (count: string): string => (count === namedCount ? "a list of IDs" : `a count of ${count}`);
@@ -242,23 +256,32 @@ export class Shards extends ShardMap {
 
   /** Joins, and resolves when the session is lost or the member has left. */
   async #join(): Promise<void> {
-    const { sessions, initialIds, count, address } = this.#settings;
+    const { sessions, fixedSession, count, address } = this.#settings;
     const { signal } = this.#leaving;
     await this.changed.until(() => this.keys.revision > 0n, signal);
-    using deadline = new WaitDeadline(this.client, `the shards of ${this.name}`, { signal });
-    while (initialIds.length > 0) {
-      const missing = initialIds.slice(-maxWritesPerTxn).filter((id) => !this.keys.ids.has(id));
-      if (missing.length > 0) await this.edit("add", missing, deadline);
-      initialIds.splice(-maxWritesPerTxn);
-    }
-    const session = await sessions.get(signal, deadline.onError);
-    deadline.dispose();
+    const session = await waitForOthers(this.client, `a session for ${this.name}`, { signal }, ({ onError }) =>
+      sessions.get(signal, onError),
+    );
     await session.untilBound(signal);
     using member = new Member(this, session, count, address);
     this.#member = member;
     await this.#serve(member);
     this.#member = undefined;
-    if (!signal.aborted && this.#settings.fixedSession !== undefined) session.throwIfLost();
+    if (fixedSession?.isClosing) void this.close();
+    else if (!signal.aborted) fixedSession?.throwIfLost();
+  }
+
+  async #addInitialIds(ended: CombinedSignal): Promise<void> {
+    using stop = anySignal(ended, this.#leaving.signal);
+    using deadline = new WaitDeadline(this.client, `the shards of ${this.name}`, { signal: stop.signal });
+    const missing = this.#unadded.splice(0).filter((id) => !this.keys.ids.has(id));
+    try {
+      for (; missing.length > 0; missing.splice(0, maxWritesPerTxn)) {
+        await this.edit("add", missing.slice(0, maxWritesPerTxn), deadline);
+      }
+    } finally {
+      this.#unadded.push(...missing);
+    }
   }
 
   /** Resolves when the session is lost or the member has no keys left. Slow writes must not delay the tasks. */
@@ -268,15 +291,16 @@ export class Shards extends ShardMap {
     const options = { action: `update the shards of ${this.name}`, warn: this.#warn, signal: ended.signal };
     const planner = new BackgroundTask(client, options);
     const writer = new BackgroundTask(client, { ...options, shouldRetry: this.#onError });
-    const plan = () => this.#pool.plan(member, this.#leaving.signal.aborted);
+    const plan = () => this.#pool.plan(member, this.#leaving.signal.aborted || member.session.isClosing);
     this.#planner = planner;
     void planner.run(async () => {
       plan();
       writer.wake();
-      await sleep(client.clock, planIntervalMs, ended, { ref: false });
+      await sleep(client.clock, planIntervalMs(this.keys.ids.size), ended, { ref: false });
       await planner.idle({ timeoutMs: Math.max(0, this.#pool.replanAtMs - client.clock.nowMs()) });
     });
     await writer.run(async () => {
+      if (this.#unadded.length > 0 && !this.#leaving.signal.aborted) await this.#addInitialIds(ended);
       const next = plan();
       if (await member.write(next, ended.signal)) return;
       if (next.isLeaving && !this.#pool.ownsAny) writer.close();

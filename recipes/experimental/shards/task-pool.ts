@@ -34,6 +34,8 @@ interface Slot {
 const maxRestartDelayMs = 60_000;
 /** The starts of this period may happen at once. */
 const burstMs = 1000;
+/** A member that keeps joining and leaving postpones a move by at most this many times `rebalanceDelay`. */
+const maxRebalanceDelays = 6;
 const maxReportedStuck = 10;
 
 export class TaskPool {
@@ -47,7 +49,9 @@ export class TaskPool {
   readonly #options: PoolOptions;
   readonly #slots = new Map<string, Slot>();
   #members = "";
-  #rebalanceAtMs = 0;
+  #membersChangedMs = 0;
+  /** Since when this member has run more tasks than its quota. */
+  #aboveQuotaSinceMs: number | undefined;
   /** Until when earlier starts and moves have used up the rate. */
   #pacedUntilMs = Number.NEGATIVE_INFINITY;
 
@@ -63,7 +67,7 @@ export class TaskPool {
     this.replanAtMs = Number.POSITIVE_INFINITY;
     this.#followView(member);
     const { ids } = this.#keys;
-    const { quota, claims, sendersPerReceiver } = assign(this.#keys, member.id);
+    const { quota, claims, sendersPerReceiver, hasBlockedReceiver } = assign(this.#keys, member.id);
     const slots = [...this.#slots.values()];
     const isWanted = ({ id }: Slot): boolean => !isLeaving && ids.has(id);
     // A task that is stopping counts as moved, or more and more would be stopped while it returns.
@@ -74,20 +78,24 @@ export class TaskPool {
     const kept = new Set(unused.filter(isWanted).sort(bySpent).slice(0, room));
     const released = unused.filter((slot) => !kept.has(slot));
     for (const slot of released) slot.spentToken = slot.token;
-    for (const run of member.entry === undefined ? [] : active.slice(quota)) {
+    const isSending = this.#isRebalanceDue(member.entry !== undefined && active.length > quota) && !hasBlockedReceiver;
+    // A full store accepts releases but no claims, so tasks are stopped only once the put of `isSending` has succeeded.
+    for (const run of isSending && member.entry?.isSending ? active.slice(quota) : []) {
       // Together, the senders stop tasks as fast as the receivers start them.
-      if (this.#isDue(this.#rebalanceAtMs) && this.#takeTurn(sendersPerReceiver)) run.stop("moving");
+      if (this.#takeTurn(sendersPerReceiver)) run.stop("moving");
     }
     const spent = [...kept].filter(({ token, spentToken }) => token === spentToken);
-    for (const slot of kept) {
-      if (member.session.isClosing || member.session.lost !== undefined) break;
-      const isReady = slot.token !== slot.spentToken && !this.runs.has(slot.id);
-      if (isReady && this.#isDue(slot.restartAtMs) && this.#takeTurn(1)) void this.#run(slot, member);
+    const ready = [...kept].filter((slot) => slot.token !== slot.spentToken && !this.runs.has(slot.id));
+    // The longest wait comes first, so that frequent restarts starve no shard.
+    for (const slot of ready.sort((a, b) => a.restartAtMs - b.restartAtMs)) {
+      if (member.session.lost !== undefined || !this.#isDue(slot.restartAtMs) || !this.#takeTurn(1)) break;
+      void this.#run(slot, member);
     }
     const stuck = [...this.runs].filter(([, { isStuck }]) => isStuck).map(([id]) => id);
+    const isBlocked = [...this.runs.values()].some(({ session }) => session !== member.session);
     return {
       isLeaving,
-      stuck: stuck.slice(0, maxReportedStuck),
+      status: { stuck: stuck.slice(0, maxReportedStuck), isSending, isBlocked },
       claims,
       releases: released.map(({ id, token }) => [id, token]),
       rewrites: spent.map(({ id, token, failures }) => [id, token, failures]),
@@ -97,6 +105,15 @@ export class TaskPool {
   /** Whether the view of the last plan showed an owner key of this process. */
   get ownsAny(): boolean {
     return this.#slots.size > 0;
+  }
+
+  #isRebalanceDue(isAboveQuota: boolean): boolean {
+    this.#aboveQuotaSinceMs = isAboveQuota ? (this.#aboveQuotaSinceMs ?? this.#client.clock.nowMs()) : undefined;
+    if (this.#aboveQuotaSinceMs === undefined) return false;
+    const delayMs = this.#options.rebalanceDelayMs;
+    return this.#isDue(
+      Math.min(this.#membersChangedMs + delayMs, this.#aboveQuotaSinceMs + maxRebalanceDelays * delayMs),
+    );
   }
 
   #followView(member: Member): void {
@@ -116,7 +133,7 @@ export class TaskPool {
       this.#slots.set(id, slot);
     }
     const current = String([...members.keys()]);
-    if (current !== this.#members) this.#rebalanceAtMs = this.#client.clock.nowMs() + this.#options.rebalanceDelayMs;
+    if (current !== this.#members) this.#membersChangedMs = this.#client.clock.nowMs();
     this.#members = current;
   }
 

@@ -1021,6 +1021,14 @@ export const recipeMutants: readonly RecipeMutant[] = [
     killedBy: "shards",
   },
   {
+    name: "recipes/shard-released-under-callback",
+    description: "A shard is released while a callback of runLocal still runs.",
+    file: "recipes/experimental/shards/shard-run.ts",
+    line: "await Promise.allSettled(this.#callbacks);",
+    broken: "",
+    killedBy: "shards",
+  },
+  {
     name: "recipes/shard-started-from-response",
     description:
       "A task starts only after its claim's response, so a claim whose response is lost leaves a shard that nobody runs.",

@@ -70,13 +70,16 @@ function start(context: Context, actor: Actor, shards: number, { failsOnce = fal
 }
 
 async function converge({ stage, subject }: Context, members: readonly Shards[], shares: string): Promise<void> {
-  const actual = (): string => String(members.map((member) => member.running.filter((id) => member.local(id)).length));
+  const shareOf = async (member: Shards): Promise<number> =>
+    (await Promise.all(member.running.map((id) => member.runLocal(id, () => undefined)))).filter(Boolean).length;
   const startMs = stage.nowMs;
-  while (actual() !== shares && stage.nowMs < startMs + convergenceMs) {
+  let actual = "";
+  while (actual !== shares && stage.nowMs < startMs + convergenceMs) {
     await stage.sleep(Math.min(10 + (stage.nowMs - startMs) / 2, 500));
     subject.currentSession();
+    actual = String(await Promise.all(members.map(shareOf)));
   }
-  stage.check(actual() === shares, "rule 5: the shares do not become even", `${actual()} instead of ${shares}`);
+  stage.check(actual === shares, "rule 5: the shares do not become even", `${actual} instead of ${shares}`);
 }
 
 export const shardScenarios = {
@@ -112,10 +115,16 @@ export const shardScenarios = {
       ["remove", "b"],
       ["add", "b"],
     ] as const;
+    let revision = stage.truth.revision;
     try {
       await using map = await watchShards(subject.client, name);
-      for (const [verb, id] of calls) await map[verb](id);
+      for (const [verb, id] of calls) {
+        revision = stage.truth.revision;
+        await map[verb](id);
+      }
     } catch (error) {
+      const isTrue = !isNotApplied(error) || stage.truth.revision === revision;
+      stage.check(isTrue, "rule 3: notApplied after a change of the shards", String(error));
       const isExplained = error instanceof QuorateError && injector.injected.includes("denied");
       return stage.check(isExplained, "rule 1: a change of the shards fails for no reason", String(error));
     }

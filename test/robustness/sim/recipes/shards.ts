@@ -12,8 +12,8 @@ const planned = new Error("a planned failure");
 export const shards: Workload = (cluster) => {
   const { note, truth } = cluster.world;
   const members = new Map<App, Shards>();
-  /** The latest task of each shard. */
-  const latest = new Map<string, { readonly app: App; readonly shard: ShardContext; hasReturned: boolean }>();
+  /** The latest task of each shard. `users` counts it and its callbacks while they run. */
+  const latest = new Map<string, { readonly app: App; readonly shard: ShardContext; users: number }>();
   let isNamed: boolean | undefined;
 
   function begin(app: App, shard: ShardContext) {
@@ -24,13 +24,13 @@ export const shards: Workload = (cluster) => {
       assert(previous.shard.token < token, `token ${token} of shard ${id} follows ${previous.shard.token}`);
       if (previous.app !== app) note("shard moved");
     }
-    if (previous !== undefined && !previous.hasReturned && !previous.app.process.isDead) {
+    if (previous !== undefined && previous.users > 0 && !previous.app.process.isDead) {
       // Reading the signal of a paused process would run its code, so its session decides.
       const { lease = 0n } = truth.keyAt(ownerKey(id), Number(previous.shard.token)) ?? {};
       assert(truth.leaseEnds.get(lease)?.kind === "expired", `shard ${id} passed on while its task was running`);
       assert(previous.app.wasPaused || previous.shard.signal.aborted, `two tasks believe that they own shard ${id}`);
     }
-    const entry = { app, shard, hasReturned: false };
+    const entry = { app, shard, users: 1 };
     latest.set(id, entry);
     return entry;
   }
@@ -62,7 +62,7 @@ export const shards: Workload = (cluster) => {
       { ...options, shards: isNamed ? ids : ids.length },
       async (shard) => {
         const entry = begin(app, shard);
-        await count(app, shard).finally(() => (entry.hasReturned = true));
+        await count(app, shard).finally(() => entry.users--);
       },
     );
     members.set(app, member);
@@ -90,6 +90,14 @@ export const shards: Workload = (cluster) => {
   return {
     async run(app) {
       let member = start(app);
+      const handle = async ({ id, token }: ShardContext): Promise<void> => {
+        const entry = latest.get(id)!;
+        assert.equal(entry.shard.token, token, "a former owner accepts a request");
+        entry.users++;
+        await app.dwell(3000);
+        entry.users--;
+      };
+      const requests = app.repeat(300, () => member.runLocal(app.pick(ids), handle));
       await app.repeat(8000, async () => {
         if (isNamed && app.random.below(2) === 0) return member[app.pick(["add", "remove"] as const)](app.pick(ids));
         await member.close();
@@ -97,13 +105,18 @@ export const shards: Workload = (cluster) => {
         member = start(app);
         return undefined;
       });
+      await requests;
     },
     async verify(app) {
       const map = await app.retry(() => watchShards(app.client, "shards"));
       const live = [...members].filter(([{ process }]) => !process.isDead).map(([, member]) => member);
       await app.eventually(() => {
-        const running = live.flatMap((member) => member.running.filter((id) => member.local(id)));
+        const running = live.flatMap((member) => member.running);
         assert.deepEqual(running.sort(), map.ids, "not every shard runs once");
+        assert(
+          running.every((id) => !latest.get(id)!.shard.signal.aborted),
+          "a task is stopping",
+        );
         const shares = live.map((member) => member.running.length);
         assert(Math.max(...shares) - Math.min(...shares) <= 1, `uneven shares: ${shares}`);
         assert.equal(map.keys.members.size, live.length, "a member key is left");

@@ -160,7 +160,7 @@ eachServer((world) => {
         running.findings.map(({ values }) => values),
         [
           { name, count: 7, members: 1 },
-          { id: "1", who, token: Number(rooms.local("1")!.token) },
+          { id: "1", who, token: Number(rooms.ownerOf("1")!.token) },
           { who, count: 7 },
           { id: "1", who, failures: 2 },
         ],
