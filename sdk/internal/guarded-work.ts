@@ -194,8 +194,8 @@ export class GuardedWork {
   }
 
   /** Runs application code that a shutdown waits for, such that {@link isInside} is true for its calls. */
-  within<T>(label: string, body: () => Promise<T> | T): Promise<T> {
-    return this.#group.enter({ label, work: this, leaseId: undefined, isLate: false }, body);
+  within<T>(label: string, body: () => Promise<T> | T, leaseId?: bigint): Promise<T> {
+    return this.#group.enter({ label, work: this, leaseId, isLate: false }, body);
   }
 
   /** Whether the caller is part of this client's running work (under `leaseId`, if given). */

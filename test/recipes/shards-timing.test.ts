@@ -199,6 +199,30 @@ simulate("no task is stopped while the store is full", async ({ connect }) => {
   assert.equal(startsMs.length, 9);
 });
 
+simulate("a move pauses when the store becomes full", async ({ connect }) => {
+  const { join } = fleet({ shards: 20, startsPerSecond: 2 });
+  const client = await connect();
+  const first = join(client);
+  await waitFor("the tasks", () => first.running.length === 20);
+  const second = join(await connect());
+  await waitFor("the first moves", () => second.running.length === 3);
+  await client.maintenance.raiseAlarm({ memberId: 1n, alarm: "NOSPACE" });
+  await sleep(20_000);
+  assert(first.running.length + second.running.length >= 19, sharesOf(first, second));
+});
+
+simulate("a callback can close the session, and does not hide a failure of its task", async ({ connect }) => {
+  const client = await connect();
+  const [failing, reported] = [createDeferred<void>(), createDeferred<void>()];
+  const member = startShards(client, "s", { shards: 1 }, () => failing.promise).on("failure", () => reported.resolve());
+  await waitFor("the task", () => member.running.length === 1);
+  await member.runLocal("0", async () => {
+    failing.reject(new Error("broken"));
+    await reported.promise;
+    await (await defaultSession(client)).close();
+  });
+});
+
 simulate("no task is stopped for a member whose tasks of a lost session still run", async ({ start, connect }) => {
   const { client, proxy } = await start();
   const hang = createDeferred<void>();
@@ -210,8 +234,11 @@ simulate("no task is stopped for a member whose tasks of a lost session still ru
   proxy.heal();
   await sleep(20_000);
   assert.deepEqual([second.keys.members.size, second.running.length], [2, 4]);
+  const third = fleet({ shards: 4 }).join(await connect());
+  await waitFor("the move to a healthy member", () => sharesOf(second, third) === "2,2");
+  await third.close();
   hang.resolve();
-  await waitFor("the move", () => sharesOf(first, second) === "2,2");
+  await waitFor("the move", () => sharesOf(first, second) === "2,2" && second.keys.owners.size === 4);
 });
 
 for (const closed of ["member", "session"]) {
@@ -251,3 +278,17 @@ simulate(
     await waitFor("the tasks", () => member.running.length === 2);
   },
 );
+
+simulate("no other process replaces a deleted count while tasks run", async ({ start, connect }) => {
+  const { client, stall } = await start();
+  const member = fleet({ shards: 2 }).join(client);
+  await waitFor("the tasks", () => member.running.length === 2);
+  const other = await connect();
+  const stalled = stall(2000);
+  await other.kv.delete("s//shards/count");
+  const rivals = [3, ["a"]].map((shards) => fleet({ shards }).join(other));
+  await (await watchShards(other, "s")).add("b");
+  await stalled;
+  for (const rival of rivals) await assert.rejects(rival.waitForJoin(), { code: "CONFLICT" });
+  assert.deepEqual(member.running, ["0", "1"]);
+});

@@ -10,8 +10,8 @@ export interface Assignment {
   readonly claims: readonly string[];
   /** The number of members above their quota, per member below it. */
   readonly sendersPerReceiver: number;
-  /** Whether a member below its quota might not start a shard that moves to it. */
-  readonly hasBlockedReceiver: boolean;
+  /** Whether every shard has an owner. */
+  readonly isComplete: boolean;
 }
 
 /**
@@ -30,18 +30,21 @@ export function assign(
     else counts.set(owner.member, (counts.get(owner.member) ?? 0) + 1);
   }
   free.sort();
-  const base = Math.floor(ids.size / members.size);
+  const isComplete = free.length === 0;
+  // A blocked member might not start a shard that moves to it, so it gets a share only if all are blocked.
+  const unblocked = [...members].filter(([, { isBlocked }]) => !isBlocked);
+  const eligible = unblocked.length > 0 ? unblocked : [...members];
+  const base = Math.floor(ids.size / eligible.length);
   // The remainder stays with the members that have it. Otherwise it goes to the newest, which a deploy does not replace.
-  const shares = [...members]
+  const shares = eligible
     .map(([member, { createRevision }]) => ({ member, createRevision, count: counts.get(member) ?? 0 }))
     .sort((a, b) => Number(b.count > base) - Number(a.count > base) || Number(b.createRevision - a.createRevision))
     .map(({ member, count }, rank) => {
-      const quota = rank < ids.size % members.size ? base + 1 : base;
+      const quota = rank < ids.size % eligible.length ? base + 1 : base;
       return { member, quota, excess: count - quota, claims: free.splice(0, Math.max(0, quota - count)) };
     });
   const { quota = 0, claims = [] } = shares.find(({ member }) => member === self) ?? {};
   const senders = shares.filter(({ excess }) => excess > 0).length;
-  const receivers = shares.filter(({ excess }) => excess < 0);
-  const hasBlockedReceiver = receivers.some(({ member }) => members.get(member)!.isBlocked);
-  return { quota, claims, sendersPerReceiver: senders / Math.max(1, receivers.length), hasBlockedReceiver };
+  const receivers = shares.filter(({ excess }) => excess < 0).length;
+  return { quota, claims, sendersPerReceiver: Math.max(1, senders) / Math.max(1, receivers), isComplete };
 }

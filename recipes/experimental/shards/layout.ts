@@ -6,7 +6,7 @@
 // - `members/<member>`, leased: a process that accepts shards.
 // - `owners/<id>`, leased: the right to run one task. Its mod revision is the token.
 
-import { InvalidArgumentError, type KeyValue, type WatchBatch } from "../../../sdk/index.ts";
+import { type Compare, compare, InvalidArgumentError, type KeyValue, type WatchBatch } from "../../../sdk/index.ts";
 import { checkType } from "../../../sdk/internal/options.ts";
 import { RangeMirror } from "../../../sdk/internal.ts";
 
@@ -22,6 +22,9 @@ export const shardsPrefix = (name: string): string => `${name}//shards/`;
 export const countKey = (name: string): string => `${shardsPrefix(name)}count`;
 export const shardKey = (name: string, kind: "ids" | "members" | "owners", id: string): string =>
   `${shardsPrefix(name)}${kind}/${id}`;
+
+/** While tasks run, only their members may store a deleted count again. Two counts would give one key two owners. */
+export const hasNoOwners = (name: string): Compare => compare({ prefix: shardKey(name, "owners", "") }).missing();
 
 /** Invalid UTF-8 is read as U+FFFD, so an ID with that character may not be that of its key. */
 const isValidId = (id: string): boolean => id !== "" && id.length <= maxIdLength && !id.includes("\ufffd");

@@ -10,7 +10,7 @@ import { describeHolder, uniquePart } from "../../ownership/contenders.ts";
 import { type LocalLock, tryAcquireLocalLock } from "../../ownership/session-keys.ts";
 import { throwIfNoLease } from "../../ownership/session-retry.ts";
 import type { Session } from "../../session/session.ts";
-import { countKey, type Entry, maxWritesPerTxn, shardKey } from "./layout.ts";
+import { countKey, type Entry, hasNoOwners, maxWritesPerTxn, shardKey } from "./layout.ts";
 import type { ShardMap } from "./shard-map.ts";
 
 /** What the member's keys should become. */
@@ -100,7 +100,6 @@ export class Member implements Disposable {
       .map(([id, token, failures]) => this.#put(ownerKey(id), token, { failures }));
   }
 
-  /** While tasks run, only their members may store a deleted count again. Two counts would give one key two owners. */
   #storeCount(): readonly Write[] {
     const { client, name, keys } = this.#map;
     const write = client
@@ -108,7 +107,7 @@ export class Member implements Disposable {
       .if(compare(countKey(name)).missing())
       .then(op.put(countKey(name), this.#count));
     if (this.entry !== undefined) return [write.if(isAt(this.#key, this.entry.modRevision))];
-    return keys.owners.size > 0 ? [] : [write.if(compare({ prefix: shardKey(name, "owners", "") }).missing())];
+    return keys.owners.size > 0 ? [] : [write.if(hasNoOwners(name))];
   }
 
   #put(key: string, revision: bigint, details: object): Write {

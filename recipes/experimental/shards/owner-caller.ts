@@ -59,7 +59,8 @@ export async function callOwner<A extends Attempt>(map: Owners, policy: CallPoli
       if (replaced.aborted) backoffs = 0;
       const [next] = await Promise.allSettled([map.waitForOwner(id, { signal, timeout: timeout() })]);
       // Without a next owner, the last result says best what has become of the request.
-      if (next.status === "rejected" && !signal?.aborted) return last;
+      const isRemoved = next.status === "rejected" && sent === 0 && next.reason?.code === "NOT_FOUND";
+      if (next.status === "rejected" && !signal?.aborted && !isRemoved) return last;
       last.discard?.();
       if (next.status === "rejected") throw next.reason;
       owner = next.value;

@@ -22,7 +22,7 @@ import { ListWatch } from "../../internal/list-watch.ts";
 import { pendingWriteError, readTxn, retry, type WaitDeadline, waitForCluster } from "../../internal/waiting.ts";
 import { checkedName, lenientText } from "../../ownership/contenders.ts";
 import { FetchClient, type FetchOptions, type ServiceRequestInit } from "../../registry/calls/service-fetch.ts";
-import { checkId, countKey, maxShards, namedCount, ShardState, shardKey, shardsPrefix } from "./layout.ts";
+import { checkId, countKey, hasNoOwners, maxShards, namedCount, ShardState, shardKey, shardsPrefix } from "./layout.ts";
 import { callOwner } from "./owner-caller.ts";
 
 /**
@@ -284,14 +284,14 @@ export class ShardMap
       throw new QuorateError("RESOURCE_EXHAUSTED", `${failed}: the limit is ${maxShards} shards; ${remedy}`);
     }
     const count = compare(countKey(name));
-    const setCountIf = (condition: Compare) =>
+    const setCountIf = (...conditions: Compare[]) =>
       client
         .txn()
-        .if(condition)
+        .if(...conditions)
         .then(op.put(countKey(name), namedCount))
         .asOp();
     const writes = isAdded
-      ? [...idKeys.map((key) => op.put(key, "")), setCountIf(count.missing())]
+      ? [...idKeys.map((key) => op.put(key, "")), setCountIf(count.missing(), hasNoOwners(name))]
       : [...idKeys.map((key) => op.delete(key)), setCountIf(count.value("==", namedCount))];
     let mayBeApplied = false;
     const onFailure = (error: unknown): void => void (mayBeApplied ||= isUnconfirmed(error));

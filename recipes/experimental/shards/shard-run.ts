@@ -62,6 +62,12 @@ export class ShardStopError extends QuorateError {
   }
 }
 
+interface RunListeners {
+  readonly warn: Warn;
+  readonly onStuck: () => void;
+  readonly onFailure: (error: unknown) => void;
+}
+
 export class ShardRun {
   readonly context: ShardContext;
   readonly key: string;
@@ -85,16 +91,16 @@ export class ShardRun {
   }
 
   /**
-   * Runs `task` such that closing the session, the client or the service waits for it. Resolves with its failure, if any.
+   * Runs `task` such that closing the session, the client or the service waits for it.
    *
    * @throws {ClosedError} The client or the service is closing. `task` was not called.
    */
-  run(task: (shard: ShardContext) => unknown, warn: Warn, onStuck: () => void) {
+  run(task: (shard: ShardContext) => unknown, { warn, onStuck, onFailure }: RunListeners): Promise<void> {
     const { client, id: leaseId, ended } = this.session;
     const { signal } = this.context;
     const { label } = this;
     const callback = { label, leaseId, isLeadership: true, interrupt: () => this.stop("closing") };
-    return client.work.run(callback, async (): Promise<{ readonly error: unknown } | undefined> => {
+    return client.work.run(callback, async () => {
       const limits = { timeoutMs: Number.POSITIVE_INFINITY, slowMs: Number.POSITIVE_INFINITY };
       const { clock } = client;
       using monitor = new RunMonitor({ clock, kind: "shard", name: this.#subject, subject: label, ...limits, warn });
@@ -106,9 +112,8 @@ export class ShardRun {
       const listeners = [onAbort(signal, () => monitor.onAborted()), onAbort(ended, () => this.#check())];
       try {
         await task(this.context);
-        return undefined;
       } catch (error) {
-        return isCausedByAbort(signal, error) ? undefined : { error };
+        if (!isCausedByAbort(signal, error)) onFailure(error);
       } finally {
         this.stop("restarting");
         await Promise.allSettled(this.#callbacks);
@@ -120,7 +125,7 @@ export class ShardRun {
 
   /** Runs `callback` as part of the task. Only valid while the signal has not aborted. */
   async join(callback: (shard: ShardContext) => unknown): Promise<void> {
-    const running = this.session.client.work.within(this.label, () => callback(this.context));
+    const running = this.session.client.work.within(this.label, () => callback(this.context), this.session.id);
     this.#callbacks.add(running);
     await running.finally(() => this.#callbacks.delete(running));
   }

@@ -250,7 +250,11 @@ export class Shards extends ShardMap {
   /** Resolves when the tasks have returned. Keys whose deletion is not confirmed by then are deleted in the background. */
   async #untilStopped(): Promise<void> {
     await this.changed.until(() => this.#leaving.signal.aborted && this.#pool.runs.size === 0, undefined);
-    if (await waitAtMost(this.client.clock, this.#left, cleanupTimeoutMs, undefined)) return;
+    // Thousands of releases take longer than the timeout, so it limits only the time without progress.
+    for (let owned = Number.POSITIVE_INFINITY; this.#pool.ownedCount < owned; ) {
+      owned = this.#pool.ownedCount;
+      if (await waitAtMost(this.client.clock, this.#left, cleanupTimeoutMs, undefined)) return;
+    }
     this.#warn(`failed to confirm the release of the shards of ${this.name}; retrying until the session expires`);
   }
 
@@ -300,10 +304,11 @@ export class Shards extends ShardMap {
       await planner.idle({ timeoutMs: Math.max(0, this.#pool.replanAtMs - client.clock.nowMs()) });
     });
     await writer.run(async () => {
-      if (this.#unadded.length > 0 && !this.#leaving.signal.aborted) await this.#addInitialIds(ended);
+      const mayAdd = this.keys.count === namedCount && !this.#leaving.signal.aborted;
+      if (mayAdd && this.#unadded.length > 0) await this.#addInitialIds(ended);
       const next = plan();
       if (await member.write(next, ended.signal)) return;
-      if (next.isLeaving && !this.#pool.ownsAny) writer.close();
+      if (next.isLeaving && this.#pool.ownedCount === 0) writer.close();
       else await writer.idle();
     });
     ended.abort();
@@ -313,12 +318,16 @@ export class Shards extends ShardMap {
     const { id } = run.context;
     // An earlier task of the same plan may have called `close()`.
     if (this.#leaving.signal.aborted) return false;
+    let hasFailed = false;
+    const onFailure = (error: unknown): void => {
+      hasFailed = true;
+      const message = `the task of shard ${this.name}/${id} failed; restarting: ${reasonOf(error)}`;
+      emitFailure(this, this.#warnOfFailure, message, error, id);
+    };
+    const listeners = { warn: this.#warnOfStuck, onStuck: () => this.#wake(), onFailure };
     // It rejects only if the service or the client is closing.
-    const failure = await run.run(this.#task, this.#warnOfStuck, () => this.#wake()).catch(() => void this.#leave());
-    if (!failure) return false;
-    const message = `the task of shard ${this.name}/${id} failed; restarting: ${reasonOf(failure.error)}`;
-    emitFailure(this, this.#warnOfFailure, message, failure.error, id);
-    return true;
+    await run.run(this.#task, listeners).catch(() => void this.#leave());
+    return hasFailed;
   }
 }
 

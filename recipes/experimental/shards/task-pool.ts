@@ -67,7 +67,7 @@ export class TaskPool {
     this.replanAtMs = Number.POSITIVE_INFINITY;
     this.#followView(member);
     const { ids } = this.#keys;
-    const { quota, claims, sendersPerReceiver, hasBlockedReceiver } = assign(this.#keys, member.id);
+    const { quota, claims, sendersPerReceiver, isComplete } = assign(this.#keys, member.id);
     const slots = [...this.#slots.values()];
     const isWanted = ({ id }: Slot): boolean => !isLeaving && ids.has(id);
     // A task that is stopping counts as moved, or more and more would be stopped while it returns.
@@ -78,9 +78,10 @@ export class TaskPool {
     const kept = new Set(unused.filter(isWanted).sort(bySpent).slice(0, room));
     const released = unused.filter((slot) => !kept.has(slot));
     for (const slot of released) slot.spentToken = slot.token;
-    const isSending = this.#isRebalanceDue(member.entry !== undefined && active.length > quota) && !hasBlockedReceiver;
-    // A full store accepts releases but no claims, so tasks are stopped only once the put of `isSending` has succeeded.
-    for (const run of isSending && member.entry?.isSending ? active.slice(quota) : []) {
+    const isSending = this.#isRebalanceDue(member.entry !== undefined && active.length > quota);
+    // A full store accepts releases but no claims, so tasks are stopped only once the put of `isSending` has succeeded,
+    // and only while the earlier releases are being claimed.
+    for (const run of isSending && member.entry?.isSending && isComplete ? active.slice(quota) : []) {
       // Together, the senders stop tasks as fast as the receivers start them.
       if (this.#takeTurn(sendersPerReceiver)) run.stop("moving");
     }
@@ -102,9 +103,9 @@ export class TaskPool {
     };
   }
 
-  /** Whether the view of the last plan showed an owner key of this process. */
-  get ownsAny(): boolean {
-    return this.#slots.size > 0;
+  /** The number of owner keys of this process in the view of the last plan. */
+  get ownedCount(): number {
+    return this.#slots.size;
   }
 
   #isRebalanceDue(isAboveQuota: boolean): boolean {
