@@ -39,6 +39,8 @@ export interface MonitoredRun {
   readonly slowMs?: number;
   /** Completes the warning about a slow run. Default: the advice to set `runTimeout`. */
   readonly remedy?: string;
+  /** For the warning about a stuck run. Default: that it may overlap with a later run. */
+  readonly stuckEffect?: string;
   /** Called when `timeoutMs` has elapsed. It must abort the run's signal with `error`. */
   readonly abort?: (error: TimeoutError) => void;
   /** Reports a slow or stuck run, with the code `RUN_OVERDUE`. The caller reports a timeout, as the run's failure. */
@@ -97,12 +99,13 @@ export class RunMonitor implements Disposable {
     this.#timer = this.#run.clock.setTimer(delayMs, () => {
       this.#warnAfter(Math.min(2 * delayMs, maxWarningIntervalMs), event);
       const { subject, remedy = "Set runTimeout to abort runs that hang" } = this.#run;
+      const { stuckEffect = "It may overlap with a later run" } = this.#run;
       const seconds = Math.round((this.#run.clock.nowMs() - this.#startMs) / 1000);
       const text =
         event === "slow"
           ? `${subject} is still running after ${seconds} s. ${remedy}`
           : `${subject} is still running after ${seconds} s, although its signal has aborted. ` +
-            "It may overlap with a later run; make it stop when its signal aborts";
+            `${stuckEffect}; make it stop when its signal aborts`;
       this.#publish(event);
       this.#run.warn(text, new QuorateError("RUN_OVERDUE", text, { outcome: "unknown" }));
       if (event === "stuck") this.#stuck.resolve();

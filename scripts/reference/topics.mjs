@@ -14,6 +14,7 @@ const topics = {
   "locks-and-elections": /^recipes\/(lock|election|ownership)\//,
   coordination: /^recipes\/experimental\/(barrier|values)\//,
   jobs: /^recipes\/experimental\/jobs\//,
+  shards: /^recipes\/experimental\/shards\//,
   "queues-and-topics": /^recipes\/experimental\/(queue|topic)\//,
   "connect-service": /^recipes\/service\//,
   "calling-services": /^recipes\/registry\/(calls|resolver|grpc-resolver)\//,

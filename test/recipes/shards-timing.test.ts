@@ -11,6 +11,7 @@ import {
   type Shards,
   type ShardsOptions,
   startShards,
+  watchShards,
 } from "../../recipes/index.ts";
 import { type Client, op } from "../../sdk/index.ts";
 import { createDeferred } from "../../sdk/internal/abort.ts";
@@ -164,7 +165,7 @@ simulate("an outage stops all tasks, and a shard starts again only after its pre
 
 simulate("frequent restarts starve no shard", async ({ connect }) => {
   const started = new Set<string>();
-  startShards(await connect(), "s", { shards: 30, startsPerSecond: 5 }, ({ id }) => started.add(id));
+  startShards(await connect(), "s", { shards: 30, startsPerSecond: 5, restartDelay: 0 }, ({ id }) => started.add(id));
   await waitFor("every shard", () => started.size === 30);
 });
 
@@ -291,4 +292,14 @@ simulate("no other process replaces a deleted count while tasks run", async ({ s
   await stalled;
   for (const rival of rivals) await assert.rejects(rival.waitForJoin(), { code: "CONFLICT" });
   assert.deepEqual(member.running, ["0", "1"]);
+});
+
+simulate("a task that returns early is reported, unless it has removed its shard", async ({ connect, warnings }) => {
+  const client = await connect();
+  const member: Shards = startShards(client, "s", { shards: ["done"] }, ({ id }) => id === "done" && member.remove(id));
+  await sleep(5000);
+  assert.deepEqual([member.ids, warnings], [[], []]);
+  await member.add("early");
+  await waitFor("the failures", () => member.keys.owners.get("early")?.failures === 3);
+  assert.match(String(warnings), /shard s\/early failed; restarting: it returned before its signal aborted/);
 });

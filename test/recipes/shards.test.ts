@@ -194,11 +194,12 @@ eachTarget((world) => {
   test("an owner can respond after its shard is gone, and a redirect is returned", async () => {
     const [client, name] = [await world.connect(), `${world.prefix()}s`];
     await using observer = await watchShards(client, name);
-    await using _a = await serve(client, name, { shards: ["x"] }, async ({ method }, response) => {
+    await using a = await serve(client, name, { shards: ["x"] }, async ({ method }, response) => {
       await observer.remove("x");
       if (method === "POST") return void response.writeHead(421).end();
       response.writeHead(303, { location: "http://files.example/x" }).end();
     });
+    await a.shards.waitForJoin();
     assert.equal((await observer.fetch("x", "/", { method: "DELETE" })).status, 303);
     await observer.add("x");
     await assert.rejects(observer.fetch("x", "/", { method: "POST" }), { code: "NOT_FOUND", outcome: "notApplied" });

@@ -47,7 +47,8 @@ export interface ShardOwner {
 export interface ShardMapOptions {
   /**
    * Options of {@link ShardMap.fetch}. `resolveTimeout` (default: `"30s"`) limits the wait for an owner that accepts the
-   * request. The certificate of a member must have the name `tls.servername`, by default `shards`. `retry.budget` is rejected.
+   * request. The certificate of a member must have the name `tls.servername`, by default `<name>.shards`.
+   * `retry.budget` is rejected.
    */
   readonly fetch?: Pick<FetchOptions, "attemptTimeout" | "connectTimeout" | "resolveTimeout" | "retry" | "tls">;
 }
@@ -62,7 +63,7 @@ export class ShardMap
   extends ContextEmitter<{
     /** Emitted after a change of the shards, their owners or the members. */
     change: [];
-    /** A task of this member threw, and is restarted. Without a listener, this becomes a warning, at most once a minute. */
+    /** A task of this member threw or returned early, and is restarted. Without a listener, this becomes a warning, at most once a minute. */
     failure: [error: unknown, id: string];
     /** A request fails and is being retried, or a task still runs 30 s after its signal aborted (`RUN_OVERDUE`). */
     warning: [warning: QuorateError];
@@ -98,7 +99,7 @@ export class ShardMap
     this.name = checkedName(name);
     this.client = client;
     this.keys = new ShardState(name);
-    this.#origin = fetch.tls === undefined ? "http://shards" : "https://shards";
+    this.#origin = `${fetch.tls === undefined ? "http" : "https"}://${name.replace(/\W+/g, "-")}.shards`;
     this.#fetch = new FetchClient(fetch, (policy) => ({
       serviceHosts: new Map(),
       isClosed: false,

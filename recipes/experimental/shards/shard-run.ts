@@ -101,9 +101,16 @@ export class ShardRun {
     const { label } = this;
     const callback = { label, leaseId, isLeadership: true, interrupt: () => this.stop("closing") };
     return client.work.run(callback, async () => {
-      const limits = { timeoutMs: Number.POSITIVE_INFINITY, slowMs: Number.POSITIVE_INFINITY };
-      const { clock } = client;
-      using monitor = new RunMonitor({ clock, kind: "shard", name: this.#subject, subject: label, ...limits, warn });
+      using monitor = new RunMonitor({
+        clock: client.clock,
+        kind: "shard",
+        name: this.#subject,
+        subject: label,
+        timeoutMs: Number.POSITIVE_INFINITY,
+        slowMs: Number.POSITIVE_INFINITY,
+        stuckEffect: "Unless it has lost the shard, that cannot move or restart",
+        warn,
+      });
       void monitor.stuck.then(() => {
         this.isStuck = true;
         onStuck();

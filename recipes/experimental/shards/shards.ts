@@ -55,7 +55,7 @@ export interface ShardsOptions extends RecipeOptions, ShardMapOptions {
   /** How many tasks this member starts per second, and at once. Moves are paced to match. Default: 100. */
   readonly startsPerSecond?: number | undefined;
   /**
-   * Upper bound of the delay before a task that has ended starts again. Doubles with each consecutive failure, up to 1
+   * Upper bound of the delay before a task that has failed starts again. Doubles with each consecutive failure, up to 1
    * minute. Default: `"1s"`.
    */
   readonly restartDelay?: Duration | undefined;
@@ -151,7 +151,7 @@ export class Shards extends ShardMap {
    * @throws The error of `callback`, which does not end the task.
    */
   async runLocal(id: string, callback: (shard: ShardContext) => unknown): Promise<boolean> {
-    checkId(id);
+    checkType(id, "string", "shard ID");
     checkType(callback, "function", "callback");
     const run = this.#pool.runs.get(id);
     if (run === undefined || run.context.signal.aborted) return false;
@@ -283,8 +283,9 @@ export class Shards extends ShardMap {
       for (; missing.length > 0; missing.splice(0, maxWritesPerTxn)) {
         await this.edit("add", missing.slice(0, maxWritesPerTxn), deadline);
       }
-    } finally {
+    } catch (error) {
       this.#unadded.push(...missing);
+      if (!stop.aborted) throw error;
     }
   }
 
@@ -324,16 +325,25 @@ export class Shards extends ShardMap {
       const message = `the task of shard ${this.name}/${id} failed; restarting: ${reasonOf(error)}`;
       emitFailure(this, this.#warnOfFailure, message, error, id);
     };
+    const task = async (shard: ShardContext): Promise<void> => {
+      await this.#task(shard);
+      if (shard.signal.aborted || !this.keys.ids.has(id)) return;
+      // Whatever it has started may still run, and each restart would start more.
+      throw new QuorateError(
+        "FAILED_PRECONDITION",
+        "it returned before its signal aborted; keep it pending until then",
+      );
+    };
     const listeners = { warn: this.#warnOfStuck, onStuck: () => this.#wake(), onFailure };
     // It rejects only if the service or the client is closing.
-    await run.run(this.#task, listeners).catch(() => void this.#leave());
+    await run.run(task, listeners).catch(() => void this.#leave());
     return hasFailed;
   }
 }
 
 /**
  * Runs `task` for each shard on exactly one of the processes that call this function, and spreads the shards evenly over
- * them. A task runs until its signal aborts. One that returns or throws earlier is restarted here, after `restartDelay`.
+ * them. A task runs until its signal aborts. One that returns or throws earlier has failed, and is restarted here, after `restartDelay`.
  *
  * A shard moves only after its task has returned. On a partitioned or paused member, the signals abort before other members
  * start, provided that its clock keeps running; use `commit` or `token` for writes that must not overlap.
@@ -350,5 +360,9 @@ export class Shards extends ShardMap {
  * });
  * await accounts.waitForJoin();
  */
-export const startShards = (client: Client, name: string, options: ShardsOptions, task: Task): Shards =>
-  new Shards(client, name, options, task);
+export const startShards = (
+  client: Client,
+  name: string,
+  options: ShardsOptions,
+  task: (shard: ShardContext) => unknown,
+): Shards => new Shards(client, name, options, task);

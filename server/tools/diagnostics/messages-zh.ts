@@ -64,7 +64,7 @@ export const messagesZh = {
   "shards.member": "{who} 是成员，持有 {count} 个分片。",
   "shards.leaving": "{who} 已不是成员，但仍持有以下分片：{ids}。如果其关闭过程已挂起，请终止该进程。",
   "shards.stuck": "{who} 上以下分片的任务未响应中止信号：{ids}。在任务返回或进程终止之前，这些分片无法迁移。",
-  "shards.failing": "分片 {id} 的任务已在 {who} 上重启，最近一次重启前连续失败 {failures} 次。",
+  "shards.failing": "分片 {id} 的任务已在 {who} 上重启，最近一次重启前连续失败 {failures} 次。请检查该进程的日志。",
   "shards.more": "另有 {count} 个未列出。",
 
   // --- services ---

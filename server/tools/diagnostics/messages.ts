@@ -73,7 +73,7 @@ export const texts = {
   "shards.stuck":
     "On {who}, the tasks of these shards ignore their signals: {ids}. The shards cannot move until the tasks return or the process stops.",
   "shards.failing":
-    "The task of shard {id} was restarted on {who}. Consecutive failures before the last restart: {failures}.",
+    "The task of shard {id} was restarted on {who}. Consecutive failures before the last restart: {failures}. Check the log of that process.",
   "shards.more": "{count} more are not listed.",
 
   // --- services ---
