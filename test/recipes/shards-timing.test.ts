@@ -2,7 +2,6 @@
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { test } from "node:test";
-import fc from "fast-check";
 import { assign } from "../../recipes/experimental/shards/assignment.ts";
 import type { Entry } from "../../recipes/experimental/shards/layout.ts";
 import {
@@ -15,6 +14,7 @@ import {
 } from "../../recipes/index.ts";
 import { type Client, op } from "../../sdk/index.ts";
 import { createDeferred } from "../../sdk/internal/abort.ts";
+import { fc } from "../support/fast-check.ts";
 import { simulate } from "../support/simulation.ts";
 import { sleep, waitFor } from "../support/wait.ts";
 
@@ -57,7 +57,7 @@ test("from any state, the assignments reach even shares with the fewest moves, a
       assert(names.every((name) => [base, base + 1].includes(ownedBy(name).length)));
     },
   );
-  fc.assert(property, { numRuns: 1000, seed: 1 });
+  fc.assert(property, { numRuns: 1000 });
 });
 
 /** Members whose tasks record their start times. */

@@ -3,6 +3,7 @@
 import assert from "node:assert/strict";
 import { type ShardContext, ShardStopError, type Shards, startShards, watchShards } from "../../../../recipes/index.ts";
 import { op } from "../../../../sdk/index.ts";
+import type { SimCluster } from "../sim-cluster.ts";
 import { type App, changesOf, isOutage, type Workload } from "./app.ts";
 
 const ids = ["0", "1", "2", "3", "4", "5", "6"];
@@ -35,24 +36,6 @@ export const shards: Workload = (cluster) => {
     return entry;
   }
 
-  async function count(app: App, { id, token, signal, commit }: ShardContext): Promise<void> {
-    const key = `data/shards/${id}`;
-    let total = Number((await app.client.kv.get(key))?.value.split(" ")[1] ?? 0);
-    const increment = () => commit(app.client.txn().then(op.put(key, `${token} ${++total}`)));
-    while (!signal.aborted) {
-      await app.dwell();
-      if (cluster.world.isFaultPhase() && app.random.below(20) === 0) {
-        increment().catch((error: unknown) => isOutage(error) || cluster.fail("a commit failed", error));
-        throw planned;
-      }
-      await increment();
-      await app.sleep(2000);
-    }
-    const isMoving = signal.reason instanceof ShardStopError;
-    await increment();
-    if (isMoving) note("last checkpoint of a shard");
-  }
-
   function start(app: App): Shards {
     isNamed ??= app.random.below(2) === 0;
     const options = { ...app.options, rebalanceDelay: app.pick([0, 1000]), restartDelay: 100, startsPerSecond: 5 };
@@ -62,7 +45,7 @@ export const shards: Workload = (cluster) => {
       { ...options, shards: isNamed ? ids : ids.length },
       async (shard) => {
         const entry = begin(app, shard);
-        await count(app, shard).finally(() => entry.users--);
+        await count(cluster, app, shard).finally(() => entry.users--);
       },
     );
     members.set(app, member);
@@ -70,21 +53,6 @@ export const shards: Workload = (cluster) => {
       "failure",
       (error) => error === planned || isOutage(error) || cluster.fail("a task failed", error),
     );
-  }
-
-  function verifyWrites(): void {
-    const totals = new Map<string, number>();
-    for (const { keyValue, revision } of changesOf(cluster, "data/shards/")) {
-      const id = keyValue.key.split("/")[2]!;
-      const [token, total] = keyValue.value.split(" ").map(Number);
-      assert.equal(
-        truth.keyAt(ownerKey(id), revision)?.modRevision,
-        token,
-        `a former owner wrote at revision ${revision}`,
-      );
-      assert.equal(total, (totals.get(id) ?? 0) + 1, `an update of shard ${id} was lost at revision ${revision}`);
-      totals.set(id, total!);
-    }
   }
 
   return {
@@ -122,7 +90,40 @@ export const shards: Workload = (cluster) => {
         assert.equal(map.keys.members.size, live.length, "a member key is left");
         assert.equal(map.keys.owners.size, running.length, "an owner key is left");
       });
-      verifyWrites();
+      verifyWrites(cluster);
     },
   };
 };
+
+async function count(cluster: SimCluster, app: App, { id, token, signal, commit }: ShardContext): Promise<void> {
+  const key = `data/shards/${id}`;
+  let total = Number((await app.client.kv.get(key))?.value.split(" ")[1] ?? 0);
+  const increment = () => commit(app.client.txn().then(op.put(key, `${token} ${++total}`)));
+  while (!signal.aborted) {
+    await app.dwell();
+    if (cluster.world.isFaultPhase() && app.random.below(20) === 0) {
+      increment().catch((error: unknown) => isOutage(error) || cluster.fail("a commit failed", error));
+      throw planned;
+    }
+    await increment();
+    await app.sleep(2000);
+  }
+  const isMoving = signal.reason instanceof ShardStopError;
+  await increment();
+  if (isMoving) cluster.world.note("last checkpoint of a shard");
+}
+
+function verifyWrites(cluster: SimCluster): void {
+  const totals = new Map<string, number>();
+  for (const { keyValue, revision } of changesOf(cluster, "data/shards/")) {
+    const id = keyValue.key.split("/")[2]!;
+    const [token, total] = keyValue.value.split(" ").map(Number);
+    assert.equal(
+      cluster.world.truth.keyAt(ownerKey(id), revision)?.modRevision,
+      token,
+      `a former owner wrote at revision ${revision}`,
+    );
+    assert.equal(total, (totals.get(id) ?? 0) + 1, `an update of shard ${id} was lost at revision ${revision}`);
+    totals.set(id, total!);
+  }
+}
