@@ -108,6 +108,7 @@ test("JSON.stringify accepts every error class, and keeps its message and cause"
     OwnershipLostError: ["lock", "text", 5n, "session"],
     RateLimitError: ["text", 5],
     SessionLostError: [5n, "deadline", "text"],
+    ShardStopError: ["text", "moving"],
     StoreMismatchError: ["CLUSTER_MISMATCH", "text", { clusterId: 5n, revision: 5n }],
   };
   const classes = Object.entries(quorate).filter(([name]) => name.endsWith("Error"));

@@ -1,6 +1,14 @@
 // One call of the task, under one token.
 
-import { type CallOptions, compare, type KeyInfo, type Op, QuorateError, type Txn } from "../../../sdk/index.ts";
+import {
+  type CallOptions,
+  compare,
+  type ErrorDetails,
+  type KeyInfo,
+  type Op,
+  QuorateError,
+  type Txn,
+} from "../../../sdk/index.ts";
 import { onAbort } from "../../../sdk/internal/abort.ts";
 import { brand } from "../../../sdk/internal/copies.ts";
 import type { Warn } from "../../../sdk/internal/warn.ts";
@@ -56,8 +64,8 @@ export class ShardStopError extends QuorateError {
    */
   readonly reason: "moving" | "removed" | "closing" | "restarting";
 
-  constructor(subject: string, reason: ShardStopError["reason"]) {
-    super("ABORTED", `shard ${subject} ${reason === "removed" ? "was" : "is"} ${reason}`);
+  constructor(subject: string, reason: ShardStopError["reason"], details: ErrorDetails = {}) {
+    super("ABORTED", `shard ${subject} ${reason === "removed" ? "was" : "is"} ${reason}`, details);
     this.reason = reason;
   }
 }
