@@ -1,6 +1,8 @@
 // The limit of a semaphore, as each holder and waiter stores it in its key. Nothing else is stored, so an unused
 // semaphore has no keys, even after a crash.
 
+import { parseFields } from "../../sdk/internal/json-fields.ts";
+
 export interface PermitLimit {
   readonly permits: number;
   /** Another limit that this contender accepts, during a rolling deploy. */
@@ -17,13 +19,7 @@ const decoder = new TextDecoder();
 
 /** Returns `undefined` if the contender's client keeps the limit in the key `<name>/permits` instead. */
 export function decodeLimit(value: Uint8Array): PermitLimit | undefined {
-  let stored: { readonly [field: string]: unknown } | null;
-  try {
-    stored = JSON.parse(decoder.decode(value));
-  } catch {
-    return undefined;
-  }
-  const { permits, previousPermits } = stored ?? {};
+  const { permits, previousPermits } = parseFields(decoder.decode(value));
   if (typeof permits !== "number" || !Number.isInteger(permits) || permits < 1) return undefined;
   return { permits, previousPermits: typeof previousPermits === "number" ? previousPermits : undefined };
 }

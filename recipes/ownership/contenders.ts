@@ -5,6 +5,7 @@ import { hostname } from "node:os";
 import type { CallOptions, Client, Codec, KeyValue } from "../../sdk/index.ts";
 import { InvalidArgumentError } from "../../sdk/index.ts";
 import { sharedState } from "../../sdk/internal/copies.ts";
+import { parseFields } from "../../sdk/internal/json-fields.ts";
 import { checkType } from "../../sdk/internal/options.ts";
 import { formatLeaseId } from "../../sdk/internal.ts";
 import { readFromCluster } from "../internal/waiting.ts";
@@ -78,15 +79,8 @@ export function describeHolder(client: Client, label: string | undefined, detail
  * Parses the value of a lock key. Returns `undefined` if it is not a {@link HolderInfo}, as with other clients' locks.
  */
 export function parseHolder(value: string): HolderInfo | undefined {
-  let parsed: unknown;
-  try {
-    parsed = JSON.parse(value);
-  } catch {
-    // Another client's lock: etcdctl and Go store an empty value.
-    return undefined;
-  }
-  if (typeof parsed !== "object" || parsed === null) return undefined;
-  const { host, pid, since, label } = parsed as { readonly [field: string]: unknown };
+  // Another client's lock has no such fields: etcdctl and Go store an empty value.
+  const { host, pid, since, label } = parseFields(value);
   if (typeof host !== "string" || typeof pid !== "number" || typeof since !== "string") return undefined;
   const requestedAt = new Date(since);
   if (Number.isNaN(requestedAt.getTime())) return undefined;

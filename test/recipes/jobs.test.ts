@@ -18,10 +18,7 @@ import { rejection } from "../sdk/harness.ts";
 import { connectWithFaults, delayWrite } from "../support/faults.ts";
 import { simulate } from "../support/simulation.ts";
 import { sleep, waitFor } from "../support/wait.ts";
-import { eachTarget } from "./support.ts";
-
-const untilAborted = ({ signal }: { readonly signal: AbortSignal }): Promise<void> =>
-  new Promise((resolve) => signal.addEventListener("abort", () => resolve(), { once: true }));
+import { eachTarget, untilAborted } from "./support.ts";
 
 eachTarget((world) => {
   test("a singleton closes without a failure if its client closes during the campaign", async (t) => {

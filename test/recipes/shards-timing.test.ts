@@ -1,6 +1,5 @@
 // The rules of shards that depend on time, in virtual time, and a model of the assignment.
 import assert from "node:assert/strict";
-import { once } from "node:events";
 import { test } from "node:test";
 import { assign } from "../../recipes/experimental/shards/assignment.ts";
 import type { Entry } from "../../recipes/experimental/shards/layout.ts";
@@ -17,9 +16,7 @@ import { createDeferred } from "../../sdk/internal/abort.ts";
 import { fc } from "../support/fast-check.ts";
 import { simulate } from "../support/simulation.ts";
 import { sleep, waitFor } from "../support/wait.ts";
-
-const untilAborted = async ({ signal }: ShardContext) => signal.aborted || once(signal, "abort");
-const sharesOf = (...members: Shards[]): string => String(members.map(({ running }) => running.length));
+import { sharesOf, untilAborted } from "./support.ts";
 
 test("from any state, the assignments reach even shares with the fewest moves, and no two claims collide", () => {
   const owners = fc.array(fc.integer({ min: -1, max: 5 }), { maxLength: 40, size: "max" });

@@ -3,8 +3,10 @@
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { createServer, type IncomingMessage, type ServerResponse } from "node:http";
+import { createServer as createSecureServer } from "node:https";
 import type { AddressInfo } from "node:net";
 import { test } from "node:test";
+import type { ConnectionOptions } from "node:tls";
 import {
   openSession,
   type ShardContext,
@@ -15,11 +17,10 @@ import {
 } from "../../recipes/index.ts";
 import { type Client, op } from "../../sdk/index.ts";
 import { createDeferred } from "../../sdk/internal/abort.ts";
+import { TestPki } from "../server/transport/support/certificates.ts";
 import { waitFor } from "../support/wait.ts";
-import { eachTarget, isSettled, keysBelow } from "./support.ts";
-
-const untilAborted = ({ signal }: ShardContext) => signal.aborted || once(signal, "abort");
-const sharesOf = (...members: Shards[]): string => String(members.map(({ running }) => running.length).sort());
+import { listen } from "./backends.ts";
+import { eachTarget, isSettled, keysBelow, sharesOf, untilAborted } from "./support.ts";
 
 type Handler = (request: IncomingMessage, response: ServerResponse, shards: Shards) => unknown;
 
@@ -204,6 +205,25 @@ eachTarget((world) => {
     await observer.add("x");
     await assert.rejects(observer.fetch("x", "/", { method: "POST" }), { code: "NOT_FOUND", outcome: "notApplied" });
     await assert.rejects(observer.fetch("x", "http://host/"), { code: "INVALID_ARGUMENT" });
+  });
+
+  test("a call with TLS verifies the name and the issuer of the owner's certificate", async () => {
+    const [client, name] = [await world.connect(), `${world.prefix()}s`];
+    using pki = new TestPki();
+    const authority = pki.authority("test");
+    const ca = authority.certPem;
+    const { certPem: cert, keyPem: key } = authority.issue({ hosts: [`${name.replace(/\W+/g, "-")}.shards`, "rooms"] });
+    using server = await listen(createSecureServer({ cert, key }, (_, response) => response.end("owner")));
+    await using member = startShards(client, name, { shards: ["x"], address: server.address }, untilAborted);
+    await waitFor("the task", () => member.running.length === 1);
+    const call = async (tls: ConnectionOptions, resolveTimeout?: number): Promise<string> => {
+      await using observer = await watchShards(client, name, { fetch: { tls, resolveTimeout } });
+      return await (await observer.fetch("x", "/")).text();
+    };
+    assert.equal(await call({ ca }), "owner");
+    assert.equal(await call({ ca, servername: "rooms" }), "owner");
+    await assert.rejects(call({ ca, servername: "other" }, 1), /altnames/);
+    await assert.rejects(call({}, 1), /certificate/);
   });
 
   test("a call ends with the last refusal at its resolveTimeout, and at once with its signal", async () => {

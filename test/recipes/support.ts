@@ -1,8 +1,10 @@
 // Helpers for the recipe tests: target servers, proxied clients, event loop stalls and call counting.
 
 import { subscribe, unsubscribe } from "node:diagnostics_channel";
+import { once } from "node:events";
 import { connect as connectTcp } from "node:net";
 import { describe } from "node:test";
+import type { Shards } from "../../recipes/index.ts";
 import type { Client, ClientOptions } from "../../sdk/index.ts";
 import type { CallDiagnostics } from "../../sdk/internal.ts";
 import { eachTarget as eachServer, type World } from "../sdk/harness.ts";
@@ -85,3 +87,10 @@ export const isRefused = (port: number): Promise<boolean> =>
     });
     socket.on("error", () => resolve(true));
   });
+
+/** A task that does nothing until it must stop. */
+export const untilAborted = async ({ signal }: { readonly signal: AbortSignal }): Promise<unknown> =>
+  signal.aborted || once(signal, "abort");
+
+/** The number of running tasks of each member, separated by commas. */
+export const sharesOf = (...members: Shards[]): string => String(members.map(({ running }) => running.length));

@@ -70,7 +70,7 @@ export interface Scheduler {
   readonly details: object;
 }
 
-const maxRestartDelayMs = 60_000;
+export const maxRestartDelayMs = 60_000;
 const pauseStepMs = 500;
 
 /**

@@ -7,6 +7,7 @@
 // - `owners/<id>`, leased: the right to run one task. Its mod revision is the token.
 
 import { type Compare, compare, InvalidArgumentError, type KeyValue, type WatchBatch } from "../../../sdk/index.ts";
+import { parseFields } from "../../../sdk/internal/json-fields.ts";
 import { checkType } from "../../../sdk/internal/options.ts";
 import { RangeMirror } from "../../../sdk/internal.ts";
 
@@ -49,7 +50,7 @@ export interface Entry extends Pick<KeyValue, "value" | "leaseId" | "createRevis
   readonly isBlocked: boolean;
 }
 
-/** Any value is accepted: an owner key blocks its shard, whoever wrote it. */
+/** Any value is accepted: an owner key blocks its shard, regardless of which client wrote it. */
 export function toEntry({ value, leaseId, createRevision, modRevision }: KeyValue): Entry {
   const { member, address, failures, stuck, isSending, isBlocked } = parseFields(value);
   return {
@@ -64,15 +65,6 @@ export function toEntry({ value, leaseId, createRevision, modRevision }: KeyValu
     isSending: isSending === true,
     isBlocked: isBlocked === true,
   };
-}
-
-function parseFields(value: string): { readonly [field: string]: unknown } {
-  try {
-    return value.startsWith("{") ? JSON.parse(value) : {};
-  } catch {
-    // Another client wrote it.
-    return {};
-  }
 }
 
 /** The keys of one name at one revision. */

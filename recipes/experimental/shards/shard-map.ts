@@ -47,8 +47,8 @@ export interface ShardOwner {
 export interface ShardMapOptions {
   /**
    * Options of {@link ShardMap.fetch}. `resolveTimeout` (default: `"30s"`) limits the wait for an owner that accepts the
-   * request. The certificate of a member must have the name `tls.servername`, by default `<name>.shards`.
-   * `retry.budget` is rejected.
+   * request. The certificate of a member must have the name `tls.servername`, by default `<name>.shards` with
+   * hyphens for the name's punctuation. `retry.budget` is rejected.
    */
   readonly fetch?: Pick<FetchOptions, "attemptTimeout" | "connectTimeout" | "resolveTimeout" | "retry" | "tls">;
 }

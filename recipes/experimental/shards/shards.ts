@@ -307,6 +307,7 @@ export class Shards extends ShardMap {
     await writer.run(async () => {
       const mayAdd = this.keys.count === namedCount && !this.#leaving.signal.aborted;
       if (mayAdd && this.#unadded.length > 0) await this.#addInitialIds(ended);
+      // The last plan of the planner may be older than the previous write, whose requests it would repeat.
       const next = plan();
       if (await member.write(next, ended.signal)) return;
       if (next.isLeaving && this.#pool.ownedCount === 0) writer.close();

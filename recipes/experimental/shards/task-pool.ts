@@ -6,6 +6,7 @@
 
 import type { Client } from "../../../sdk/index.ts";
 import { backoffMs } from "../../../sdk/internal/backoff.ts";
+import { maxRestartDelayMs } from "../jobs/singleton.ts";
 import { assign } from "./assignment.ts";
 import type { ShardState } from "./layout.ts";
 import type { Member, Plan } from "./member.ts";
@@ -30,8 +31,6 @@ interface Slot {
   restartAtMs: number;
 }
 
-/** Also the time after which a running task counts as healthy, so that its next failure starts a new backoff. */
-const maxRestartDelayMs = 60_000;
 /** The starts of this period may happen at once. */
 const burstMs = 1000;
 /** A member that keeps joining and leaving postpones a move by at most this many times `rebalanceDelay`. */
@@ -146,6 +145,7 @@ export class TaskPool {
     this.runs.set(slot.id, run);
     const hasFailed = await this.#options.execute(run);
     this.runs.delete(slot.id);
+    // A task that has outlasted the longest delay was healthy, so its failure starts a new backoff.
     if (!hasFailed || clock.nowMs() - startMs > maxRestartDelayMs) slot.failures = 0;
     if (hasFailed) slot.failures += 1;
     const initialMs = this.#options.restartDelayMs;
