@@ -66,6 +66,14 @@ class RowRun {
     return this.#step("no fault", () => this.#deployment.expectRecovery());
   }
 
+  pause(): Promise<void> {
+    return this.#step("pause", () => this.#deployment.pause());
+  }
+
+  resume(): Promise<void> {
+    return this.#step("resume", () => this.#deployment.resume());
+  }
+
   async inject(faults: readonly TopologyFault[]): Promise<void> {
     for (const fault of faults) {
       if (fault.needsProxy && this.#row.topology.proxy === undefined) continue;
@@ -95,8 +103,12 @@ async function runBatch(rows: readonly Row[], options: MatrixOptions): Promise<R
   for (const run of runs) await run.start();
   await Promise.all(runs.map((run) => run.awaitSteadyWork()));
   await Promise.all(runs.map((run) => run.inject(options.faults.filter(({ isExclusive }) => !isExclusive))));
+  // The application of a row that waits for its turn would take much of the CPU from a burst.
+  const waiting = runs.slice(1);
+  await Promise.all(waiting.map((run) => run.pause()));
   const results: RowResult[] = [];
   for (const run of runs) {
+    if (waiting.includes(run)) await run.resume();
     await run.inject(options.faults.filter(({ isExclusive }) => isExclusive));
     results.push(await run.finish());
   }
