@@ -1084,5 +1084,16 @@ export const recipeMutants: readonly RecipeMutant[] = [
     broken: 'key.modRevision(">", -1n)',
     killedBy: ["fault-pairs", "shards-edit"],
   },
+  {
+    name: "recipes/shard-edit-denies-pending-write",
+    description: "A change of the shards is reported as not applied, although an earlier attempt may still be.",
+    file: "recipes/experimental/shards/shard-map.ts",
+    line: "mayBeApplied && !isUnconfirmed(error)",
+    broken: "false",
+    and: [
+      { file: "recipes/internal/waiting.ts", line: "unconfirmed === undefined ? error :", broken: "true ? error :" },
+    ],
+    killedBy: ["fault-pairs", "shards-edit"],
+  },
 ];
 // biome-ignore-end lint/suspicious/noTemplateCurlyInString: as above

@@ -115,15 +115,19 @@ export const shardScenarios = {
       ["remove", "b"],
       ["add", "b"],
     ] as const;
-    let revision = stage.truth.revision;
+    // The store's revision would not do: a late copy of an earlier removal rewrites the count with the same value.
+    const modRevisionOf = (id: string) => stage.truth.keyAt(`${prefix}ids/${id}`, stage.truth.revision)?.modRevision;
+    let isUnchanged = (): boolean => true;
     try {
       await using map = await watchShards(subject.client, name);
       for (const [verb, id] of calls) {
-        revision = stage.truth.revision;
+        const before = modRevisionOf(id);
+        isUnchanged = () => modRevisionOf(id) === before;
         await map[verb](id);
       }
     } catch (error) {
-      const isTrue = !isNotApplied(error) || stage.truth.revision === revision;
+      await injector.deliverAll();
+      const isTrue = !isNotApplied(error) || isUnchanged();
       stage.check(isTrue, "rule 3: notApplied after a change of the shards", String(error));
       const isExplained = error instanceof QuorateError && injector.injected.includes("denied");
       return stage.check(isExplained, "rule 1: a change of the shards fails for no reason", String(error));
