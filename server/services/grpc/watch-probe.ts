@@ -14,9 +14,12 @@ const maxWaitMs = 100;
 /** The lag of a member that has passed no barrier yet. */
 const unknownLagMs = 24 * 60 * 60 * 1000;
 
-/** Matches only the SDK's `probeRequest`, so that any other invalid request gets etcd's cancel reason. */
+/**
+ * Matches only the SDK's `probeRequest`, so that any other invalid request gets etcd's cancel reason. A proxy may have put
+ * its namespace before both ends of the range.
+ */
 export const isProbe = ({ startRevision, range }: WatchCreate): boolean =>
-  startRevision === -1 && range.kind === "interval" && range.from === "\x01" && range.to === "\x01";
+  startRevision === -1 && range.kind === "interval" && range.from === range.to && range.to.endsWith("\x01");
 
 /** Limits the size of a response. */
 const maxListedWatchers = 64;

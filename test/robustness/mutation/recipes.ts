@@ -501,6 +501,14 @@ export const recipeMutants: readonly RecipeMutant[] = [
     killedBy: ["../sdk/member-lag", "mirrors report their age during a wide delete"],
   },
   {
+    name: "recipes/namespaced-probe-unrecognized",
+    description: "Behind a proxy with a namespace, a member does not report its lag.",
+    file: "server/services/grpc/watch-probe.ts",
+    line: 'range.to.endsWith("\\x01")',
+    broken: 'range.to === "\\x01"',
+    killedBy: ["../server/tools/proxy/staleness", "a watch through a namespace is stale while its member reaches"],
+  },
+  {
     name: "recipes/proxy-answers-probe",
     description: "Behind etcd's gRPC proxy, probes do not reach a member.",
     file: "sdk/watch/watch-stream.ts",
