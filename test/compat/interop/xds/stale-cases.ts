@@ -70,20 +70,26 @@ const cutOff =
     return `moved after ${moved} s, and back after ${await secondsUntil(client, service, "c")} s`;
   };
 
-/** The balancer has no health checks, like a Kubernetes Service that publishes addresses that are not ready. */
+/**
+ * The balancer has no health checks, like a Kubernetes Service that publishes addresses that are not ready. It connects from
+ * a separate address for each client. Otherwise a new client could get the rejection that was meant for an evicted one,
+ * which docs/limits.md describes.
+ */
 export const cutOffBehindBalancer = cutOff("balanced", async (fixture, xdsPorts) => {
   let serverCount = 1;
   let connectionCount = 0;
-  const balancer = createServer((socket) => {
-    const upstream = connect(xdsPorts[connectionCount++ % serverCount]!, "127.0.0.1");
-    pipeline(socket, upstream, socket, () => undefined);
-  });
-  await once(balancer.listen(0, "127.0.0.1"), "listening");
-  fixture.defer(() => balancer.close());
-  return {
-    startClient: () => fixture.startClient([], (balancer.address() as AddressInfo).port),
-    addSecond: () => (serverCount = 2),
+  let clientCount = 0;
+  const startClient = async (): Promise<XdsClient> => {
+    const localAddress = `127.0.0.${++clientCount}`;
+    const balancer = createServer((socket) => {
+      const upstream = connect({ host: "127.0.0.1", port: xdsPorts[connectionCount++ % serverCount]!, localAddress });
+      pipeline(socket, upstream, socket, () => undefined);
+    });
+    await once(balancer.listen(0, "127.0.0.1"), "listening");
+    fixture.defer(() => balancer.close());
+    return fixture.startClient([], (balancer.address() as AddressInfo).port);
   };
+  return { startClient, addSecond: () => (serverCount = 2) };
 });
 
 export const cutOffWithTwoAddresses = cutOff("listed", async (fixture, xdsPorts) => {
