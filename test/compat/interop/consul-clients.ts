@@ -93,7 +93,8 @@ export async function trySpringConsul(jar: string, members: readonly ServerUnder
       assert.equal(await probed.get("/properties/db.url"), "first"),
     ),
     await outcomeOf("reloads a changed key", () => setProperty("config/orders/db/url", "db.url", "second")),
-    await outcomeOf("reloads a new prefix", () => setProperty("config/application/color", "color", "blue")),
+    // Not `color`: `npm run` sets COLOR, and Spring ranks environment variables above imported configuration.
+    await outcomeOf("reloads a new prefix", () => setProperty("config/application/theme", "theme", "dark")),
     await outcomeOf("reloads after a deletion", async () => {
       await setProperty("config/orders/size", "size", "large");
       await client.kv.delete("config/orders/size");
