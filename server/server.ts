@@ -7,7 +7,7 @@ import { passForceFence } from "./bootstrap/force-fence.ts";
 import { ignoredBootstrapFlags } from "./bootstrap/ignored-bootstrap-flags.ts";
 import { discardUnfinishedRestore, RestoreRequired, restoreInitialSnapshot } from "./bootstrap/initial-snapshot.ts";
 import { beginHistory, publish } from "./bootstrap/publish.ts";
-import { recordCorruption } from "./bootstrap/repair.ts";
+import { recordDamage } from "./bootstrap/repair.ts";
 import { openRestoreFence, type RestoreFence } from "./bootstrap/restore-fence.ts";
 import type { MemberConfig } from "./config.ts";
 import type { RoleState } from "./core/raft/types.ts";
@@ -57,6 +57,7 @@ import { MemberMemory, minSharedConnections } from "./member/memory.ts";
 import { describeDisks, describeMember, describeMemory, describeMoves } from "./member/metrics.ts";
 import { rejoinIfMoved } from "./member/new-address.ts";
 import { describeOutdatedContexts } from "./member/outdated-contexts.ts";
+import { RepairStatus } from "./member/repair-status.ts";
 import { startWithRepairs } from "./member/restart.ts";
 import { RevocationGuard } from "./member/revocation-guard.ts";
 import {
@@ -258,7 +259,7 @@ async function buildMember(
   try {
     return await buildInDirs(context, dirs, { audit, logLevel, onRemoved });
   } catch (error) {
-    throw await recordCorruption({ disk: env.disk, dir: dirs.dir }, error);
+    throw await recordDamage({ disk: env.disk, dir: dirs.dir }, error);
   }
 }
 
@@ -389,9 +390,12 @@ async function identify(context: MemberContext, dirs: MemberDirs): Promise<Membe
   const fetch = (urls: readonly string[]) =>
     fetchCluster(urls, { clock, timeoutMs: timeouts.dialMs, logger, tls: dialTls });
   const listenerTls = await openTls(context, "peer", peerTls);
-  await repairOverNetwork(context, dirs, dialTls);
-  const join = () => joinOverNetwork(context, dir, dialTls, listenerTls, pki);
+  const status = new RepairStatus(context, dir);
+  const onWait = (reason: string) => status.report(reason);
+  await repairOverNetwork(context, dirs, dialTls, onWait);
+  const join = () => joinOverNetwork(context, dir, { dialTls, listenerTls, pki, onWait });
   const identity = await loadIdentity(disk, dir, bootstrapConfigOf(config), fetch, join);
+  await status.close();
   if (pki !== undefined) await recordTlsRequired(context, dir);
   // A member joins with a client-only certificate. Load the full one that it has now issued for its listener.
   if (pki !== undefined && (await fetchCaKeysAfterJoin(pki, identity))) await listenerTls?.reload();

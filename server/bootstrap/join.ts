@@ -52,6 +52,8 @@ export interface JoinOptions {
   readonly fetchMembers: (peerUrls: readonly string[]) => Promise<readonly Member[] | undefined>;
   /** Responds to other new members on the peer URLs, until the returned function is called. */
   readonly listen: (respond: (request: NewMemberRequest) => NewMemberResponse) => Promise<() => Promise<void>>;
+  /** Called with the reason before each wait for the cluster. */
+  readonly onWait: (reason: string) => Promise<void>;
   readonly randomId: () => bigint;
   readonly clock: Clock;
   readonly logger: Logger;
@@ -276,7 +278,8 @@ export class Joiner {
     message = "waiting to join the cluster",
     advice = describeSetAside(this.#options.disk, this.#options.dir) ?? (this.#record && adviceFor(this.#record)),
   ): Promise<void> {
-    const { clock, logger, signal } = this.#options;
+    const { clock, logger, signal, onWait } = this.#options;
+    await onWait(reason);
     if (reason !== this.#logged.reason || clock.nowMs() - this.#logged.atMs >= reminderMs) {
       this.#logged = { reason, atMs: clock.nowMs() };
       logger.log("warn", message, { reason, ...(advice !== undefined && { advice }) });

@@ -50,7 +50,24 @@ export const replacementAdvice =
   "empty its --data-dir and --wal-dir, and start it with --join and the peer URL of a running member (and with " +
   "--token, if the cluster uses auth or TLS)";
 
+/** What to do about unusable data if the member cannot repair itself. */
+export const recoveryAdvice =
+  `To replace this member yourself, ${replacementAdvice}. If a majority of the members is corrupt or lost, restore a ` +
+  "backup, or start the most recent intact member with --force-new-cluster.";
+
+/** A file that the member has written is missing. The member can be repaired; see bootstrap/repair.ts. */
+export class MissingDataError extends StartError {
+  /** The message without the remedy. */
+  readonly reason: string;
+
+  constructor(reason: string) {
+    super(`${reason}. ${recoveryAdvice}`);
+    this.reason = reason;
+  }
+}
+
 const fileName = "identity.json";
+export const hasIdentity = (disk: Disk, dir: string): boolean => disk.list(dir).includes(fileName);
 /** Subdirectory of the data directory that a restore writes to. It is renamed to `member` when complete. */
 export const unfinishedName = "member.restoring";
 
@@ -98,7 +115,7 @@ export async function loadIdentity(
   joinIfNeeded?: () => Promise<JoinedCluster | undefined>,
 ): Promise<Identity> {
   const accepted = acceptedFeatureVersions(config);
-  if (disk.list(dir).includes(fileName)) {
+  if (hasIdentity(disk, dir)) {
     const identity = readIdentity(disk, join(dir, fileName));
     checkFeatureVersion(`open the data directory ${config.dataDir}`, identity.featureVersion, accepted);
     return identity;

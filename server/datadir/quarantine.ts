@@ -1,18 +1,25 @@
 // When a peer reveals that this member's data must not be used in the cluster, the member records that in its data
 // directory. Otherwise it could vote with the same data at a later start, when that peer is unavailable.
 import { join } from "node:path";
-import { LostEntriesError } from "../core/raft/lost-entries.ts";
 import { readCheckedJson, writeCheckedJson } from "../lib/checked-json.ts";
 import type { Disk } from "../lib/disk.ts";
-import { replacementAdvice, StartError } from "./identity.ts";
+import { recoveryAdvice, replacementAdvice, StartError } from "./identity.ts";
 
 const fileName = "quarantine.json";
 
 interface QuarantineFile {
   /** The cause and the remedy, reported at every start. */
   readonly message: string;
-  /** The cause, if it is corruption, which the member can repair; see bootstrap/repair.ts. */
+  /** The cause, if the data is corrupt or lost, which the member can repair; see bootstrap/repair.ts. */
   readonly corruption?: string;
+  readonly isUsable?: boolean;
+}
+
+/** Why a member needs a repair. */
+export interface Damage {
+  readonly cause: string;
+  /** Whether the member has all its entries and detects its bad rows, so that it could safely run with this data. */
+  readonly isUsable: boolean;
 }
 
 export const quarantinePathOf = (dir: string): string => join(dir, fileName);
@@ -21,24 +28,27 @@ export const isQuarantined = (disk: Disk, dir: string): boolean => disk.list(dir
 const writeQuarantine = (disk: Disk, dir: string, content: QuarantineFile): Promise<void> =>
   writeCheckedJson(disk, dir, quarantinePathOf(dir), content);
 
-const corruptionOf = (corruption: string): QuarantineFile => ({
-  message: `${corruption}. To replace this member, ${replacementAdvice}.`,
-  corruption,
+const contentOf = ({ cause, isUsable }: Damage): QuarantineFile => ({
+  message: `${cause}. ${recoveryAdvice}`,
+  corruption: cause,
+  isUsable,
 });
 
-/** On a full disk, the file stays empty. Without it, a member whose rows are wrong would serve them after a restart. */
-export async function quarantineCorrupt(disk: Disk, dir: string, cause: string): Promise<void> {
+/** On a full disk, the file stays empty. Without it, the member would serve or vote with its data after a restart. */
+export async function quarantineDamaged(disk: Disk, dir: string, damage: Damage): Promise<void> {
   try {
-    await writeQuarantine(disk, dir, corruptionOf(cause));
+    await writeQuarantine(disk, dir, contentOf(damage));
   } catch {
     if (!isQuarantined(disk, dir)) await disk.open(quarantinePathOf(dir), "create").close();
     await disk.syncDir(dir);
   }
 }
 
-/** Returns the corruption that the data directory is quarantined for, if any. */
-export function readCorruption(disk: Disk, dir: string): string | undefined {
-  return isQuarantined(disk, dir) ? readQuarantine(disk, dir).corruption : undefined;
+/** Returns the damage that the data directory is quarantined for, if any. */
+export function readDamage(disk: Disk, dir: string): Damage | undefined {
+  if (!isQuarantined(disk, dir)) return undefined;
+  const { corruption: cause, isUsable = false } = readQuarantine(disk, dir);
+  return cause === undefined ? undefined : { cause, isUsable };
 }
 
 function readQuarantine(disk: Disk, dir: string): QuarantineFile {
@@ -46,8 +56,9 @@ function readQuarantine(disk: Disk, dir: string): QuarantineFile {
     const file = disk.open(quarantinePathOf(dir), "existing");
     const isEmpty = file.sizeBytes() === 0;
     void file.close();
-    if (isEmpty) return corruptionOf("this member's data is corrupt, and the cause could not be written to its disk");
-    return readCheckedJson(disk, quarantinePathOf(dir)) as QuarantineFile;
+    if (!isEmpty) return readCheckedJson(disk, quarantinePathOf(dir)) as QuarantineFile;
+    const cause = "this member's data is corrupt or lost, and the cause could not be written to its disk";
+    return contentOf({ cause, isUsable: false });
   } catch (cause) {
     return {
       message: `failed to read the reason: ${(cause as Error).message}. To replace this member, ${replacementAdvice}.`,
@@ -64,32 +75,19 @@ export class SupersededError extends Error {
   }
 }
 
-/** Returns the quarantine message for `error`, or undefined if the error does not require a quarantine. */
-function quarantineMessageOf(error: unknown): string | undefined {
-  if (error instanceof SupersededError) {
-    return (
-      `${error.message}. To add this member to the new cluster, ${replacementAdvice}. To keep its data ` +
-      "instead, stop the new cluster and start this member with --force-new-cluster."
-    );
-  }
-  if (!(error instanceof LostEntriesError)) return undefined;
-  return (
-    `this member lost log entries that it had acknowledged, so its data directory is an older copy (${error.message}). ` +
-    `To replace it, ${replacementAdvice}. If no other member's data is left, use --force-new-cluster.`
-  );
-}
-
 /**
- * Wraps the member's failure callback. A failure that quarantines the data directory is written to disk first, and is
- * then reported as a {@link StartError}. Other failures pass through synchronously.
+ * Wraps the member's failure callback. A {@link SupersededError} is written to disk first, and is then reported as a
+ * {@link StartError}. Other failures pass through synchronously.
  */
 export function withQuarantine(
   { disk, dir }: { readonly disk: Disk; readonly dir: string },
   onFailed: (error: unknown) => void,
 ): (error: unknown) => void {
   return (cause) => {
-    const message = quarantineMessageOf(cause);
-    if (message === undefined) return onFailed(cause);
+    if (!(cause instanceof SupersededError)) return onFailed(cause);
+    const message =
+      `${cause.message}. To add this member to the new cluster, ${replacementAdvice}. To keep its data ` +
+      "instead, stop the new cluster and start this member with --force-new-cluster.";
     writeQuarantine(disk, dir, { message }).then(
       () => onFailed(new StartError(message, { cause })),
       (error: Error) => {

@@ -8,10 +8,9 @@ import {
   type RegistrationOptions,
   waitForRegistration,
 } from "../bootstrap/register-data-dir.ts";
-import { recordCorruption } from "../bootstrap/repair.ts";
+import { isDamage, recordDamage } from "../bootstrap/repair.ts";
 import { bootstrapSnapshot } from "../core/raft/config.ts";
 import { emptyConfState, noEntryId, type SnapshotMeta } from "../core/raft/types.ts";
-import { isCorruption } from "../core/replica/maintenance/corruption-handler.ts";
 import { decodeConfState, encodeConfState } from "../core/replica/membership/conf-state-codec.ts";
 import type { ReplicaConfig, ReplicaOptions } from "../core/replica/options.ts";
 import { Replica } from "../core/replica/replica.ts";
@@ -25,7 +24,6 @@ import { Wal, type WalOptions } from "../core/wal/wal.ts";
 import { WatchHub } from "../core/watch/watch-hub.ts";
 import type { WatchLimits } from "../core/watch/watch-stream.ts";
 import type { Identity } from "../datadir/identity.ts";
-import { replacementAdvice, StartError } from "../datadir/identity.ts";
 import { checkNotQuarantined, liftQuarantine, SupersededError, withQuarantine } from "../datadir/quarantine.ts";
 import { claimWalDir, defaultWalDir } from "../datadir/wal-dir.ts";
 import type { Clock } from "../lib/clock.ts";
@@ -163,7 +161,7 @@ export async function openMemberCore<T extends Transport>(options: MemberCoreOpt
     onRemoved: options.onRemoved,
     hasDivergedPeer: () => peerVerifier.hasDivergedPeer,
     onFailed: withQuarantine({ disk, dir }, (error) => {
-      if (isCorruption(error)) void recordCorruption({ disk, dir }, error).then(options.onFailed);
+      if (isDamage(error)) void recordDamage({ disk, dir }, error).then(options.onFailed);
       else options.onFailed(error);
     }),
     onStateReplaced: () => hub.onStateReplaced(),
@@ -297,10 +295,9 @@ function checkWalMatchesStore(
     snapshots.recover(undefined);
     return undefined;
   }
-  throw new StartError(
+  throw new StorageError(
+    "corrupt",
     `the store has applied entry ${index} of term ${term}, but the WAL in ${walDir} contains ${wal.firstIndex()} to ` +
-      `${wal.lastIndex()}: files are missing or were replaced. Restore the whole data directory from one backup, or ` +
-      `replace the member: ${replacementAdvice}.`,
-    { cause: new StorageError("corrupt", "the store does not match the WAL") },
+      `${wal.lastIndex()}: files are missing or were replaced`,
   );
 }

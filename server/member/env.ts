@@ -31,6 +31,8 @@ export interface Env {
    * @throws StorageError
    */
   openStore(dir: string, metrics: Metrics, logger: Logger): Promise<TableStore>;
+  /** @throws MissingDataError if the member under `dir` has had a store, whose file is now missing or empty. */
+  checkStoreExists?(dir: string): void;
   /**
    * Verifies the structure of the closed store under `dir`, if there is one.
    *

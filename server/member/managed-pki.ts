@@ -4,8 +4,15 @@ import { mayHaveFormerPeers, redialCycleMs } from "../bootstrap/former-cluster.t
 import { findRejoinRecord, readRejoinFile } from "../bootstrap/rejoin-file.ts";
 import { MemberTable } from "../core/state/cluster/member-table.ts";
 import { BufferedBackend } from "../core/storage/buffered-backend.ts";
-import { type Identity, type InitialPeer, loadIdentity, replacementAdvice, StartError } from "../datadir/identity.ts";
-import { readCorruption } from "../datadir/quarantine.ts";
+import {
+  hasIdentity,
+  type Identity,
+  type InitialPeer,
+  loadIdentity,
+  replacementAdvice,
+  StartError,
+} from "../datadir/identity.ts";
+import { readDamage } from "../datadir/quarantine.ts";
 import { type Disk, isNoSpaceError } from "../lib/disk.ts";
 import { hasDirectoryId, knownMemberIds } from "../peers/known-directories.ts";
 import { ManagedPki } from "../pki/managed-pki.ts";
@@ -50,7 +57,7 @@ export async function openManagedPki(context: MemberContext, memberDir: string):
   await pki
     .prepare({
       path: config.dataDir,
-      hasData: env.disk.list(memberDir).includes("identity.json"),
+      hasData: hasIdentity(env.disk, memberDir),
       hasRun: hasDirectoryId(env.disk, memberDir),
       requiresTls: requiresTls(env.disk, memberDir),
       initialClusterSize: config.initialCluster.length,
@@ -109,7 +116,7 @@ async function readStoredMembers(
 ): Promise<Pick<InitialPeer, "id" | "peerUrls">[]> {
   const { env, config, metrics, logger } = context;
   // The identity or the store may be unreadable, and a member that is repaired has peers.
-  const record = readCorruption(env.disk, memberDir) && findRejoinRecord(env.disk, memberDir, undefined);
+  const record = readDamage(env.disk, memberDir) && findRejoinRecord(env.disk, memberDir, undefined);
   if (record) return record.peerUrls.map((url) => ({ id: 0n, peerUrls: [url] }));
   // Rejects a data directory of a newer version before its store is opened.
   const { initialPeers } = await loadIdentity(env.disk, memberDir, config, async () => undefined);

@@ -12,11 +12,18 @@ import { checkStoreFile } from "../core/storage/lmdb-file-check.ts";
 import { LmdbStore } from "../core/storage/lmdb-store.ts";
 import { openDataDir, openWalDir } from "../datadir/data-dir.ts";
 import { lockDir } from "../datadir/dir-lock.ts";
-import { replacementAdvice, StartError, wasRestored } from "../datadir/identity.ts";
+import { MissingDataError, wasRestored } from "../datadir/identity.ts";
 import { systemClock as clock } from "../lib/system/system-clock.ts";
 import { systemDisk as disk } from "../lib/system/system-disk.ts";
 import { hasDirectoryId } from "../peers/known-directories.ts";
 import type { Env } from "./env.ts";
+
+function checkStoreExists(dir: string): void {
+  const storeDir = join(dir, "store");
+  disk.makeDir(storeDir);
+  if (storeExists(storeDir) || !(hasDirectoryId(disk, dir) || wasRestored(disk, dir))) return;
+  throw new MissingDataError(`failed to open the store in ${storeDir}: data.mdb is missing or empty`);
+}
 
 export const systemEnv: Env = {
   clock,
@@ -32,16 +39,10 @@ export const systemEnv: Env = {
     return { dir, walDir, spoolDir: join(dir, "snapshots") };
   },
   async openStore(dir, metrics, logger) {
-    const storeDir = join(dir, "store");
-    disk.makeDir(storeDir);
     // Do not create an empty store: it would supersede the real one, and would even pass the WAL check of a recently
     // restored member.
-    if (!storeExists(storeDir) && (hasDirectoryId(disk, dir) || wasRestored(disk, dir))) {
-      throw new StartError(
-        `failed to open the store in ${storeDir}: data.mdb is missing or empty. Put the file back, restore a snapshot, ` +
-          `or replace this member: ${replacementAdvice}.`,
-      );
-    }
+    checkStoreExists(dir);
+    const storeDir = join(dir, "store");
     const store = new LmdbStore({ dir: storeDir, clock, metrics, logger, checkRow });
     try {
       await fsyncCurrentGeneration(storeDir);
@@ -52,6 +53,7 @@ export const systemEnv: Env = {
       throw error;
     }
   },
+  checkStoreExists,
   async checkStore(dir) {
     const storeDir = join(dir, "store");
     disk.makeDir(storeDir);

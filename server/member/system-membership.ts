@@ -5,7 +5,7 @@ import { hasForceFile } from "../bootstrap/force-new-cluster.ts";
 import { bootstrapsSingleMember, type FormerClusterOptions, findFormerCluster } from "../bootstrap/former-cluster.ts";
 import { shouldAdoptPeerUrls } from "../bootstrap/ignored-bootstrap-flags.ts";
 import { findEarlierBackups, RestoreRequired } from "../bootstrap/initial-snapshot.ts";
-import { joinIfNeeded } from "../bootstrap/join.ts";
+import { type JoinOptions, joinIfNeeded } from "../bootstrap/join.ts";
 import type { RejoinFile } from "../bootstrap/rejoin-file.ts";
 import { repairIfNeeded } from "../bootstrap/repair.ts";
 import type { MemberConfig } from "../config.ts";
@@ -58,6 +58,12 @@ export function rejoinFileOf(
 /** Undefined without managed certificates. */
 type Pki = { readonly hasNewCas: boolean; readonly sharedJoinToken: string | undefined } | undefined;
 
+interface JoinParts extends Pick<JoinOptions, "onWait"> {
+  readonly dialTls: DialOptions["tls"];
+  readonly listenerTls: TlsContext | undefined;
+  readonly pki: Pki;
+}
+
 /**
  * See {@link joinIfNeeded}.
  *
@@ -66,9 +72,7 @@ type Pki = { readonly hasNewCas: boolean; readonly sharedJoinToken: string | und
 export async function joinOverNetwork(
   context: MemberContext,
   dir: string,
-  tls: DialOptions["tls"],
-  listenerTls: TlsContext | undefined,
-  pki: Pki,
+  { dialTls: tls, listenerTls, pki, onWait }: JoinParts,
 ): Promise<JoinedCluster | undefined> {
   const { env, config, logger, metrics, parts } = context;
   const { clock, disk } = env;
@@ -122,6 +126,7 @@ export async function joinOverNetwork(
       (config.pki?.sharedCaDir === undefined ? undefined : findEarlierBackups(config, signal)),
     // This also finds a port that is in use before the cluster has added the member.
     listen: (respond) => listen({ onNewMember: async (request) => respond(request) }),
+    onWait,
     randomId,
   });
   if (joined === undefined && config.initialSnapshot !== undefined) throw new RestoreRequired(config.initialSnapshot);
@@ -130,10 +135,12 @@ export async function joinOverNetwork(
 
 /** See {@link repairIfNeeded}. An operator who forces a new cluster has chosen this member's data, whatever its state. */
 export async function repairOverNetwork(
-  { env: { clock, disk }, config, logger, parts }: MemberContext,
+  { env, config, logger, parts }: MemberContext,
   { dir, walDir }: MemberDirs,
   tls: DialOptions["tls"],
+  onWait: JoinOptions["onWait"],
 ): Promise<void> {
+  const { clock, disk } = env;
   if (config.forceNewCluster || hasForceFile(disk, dir)) return;
   const stopped = new AbortController();
   parts.add(() => stopped.abort());
@@ -144,6 +151,8 @@ export async function repairOverNetwork(
     dir,
     walDir,
     send: (url, request) => sendNewMemberRequest(url, request, { tls, clock, timeoutMs }),
+    checkStoreExists: () => env.checkStoreExists?.(dir),
+    onWait,
     randomId,
     clock,
     logger: logger.child("bootstrap/repair"),

@@ -122,7 +122,9 @@ export const messagesZh = {
     "{url} 上的成员正在运行，但拒绝了本客户端：{reason}。请用 --cert 和 --key 提供有效的客户端证书。",
   "cluster.unreachable": "无法从任何成员获取成员列表：{reason}",
   "member.dead":
-    "无法通过 {endpoint} 访问 {member}：{reason}。如果它已停止，请启动它。如果它随即退出或仍在运行（例如正在修复），其日志会给出原因。如果它的地址已变更，请重启它并再次运行 doctor。",
+    "无法通过 {endpoint} 访问 {member}：{reason}。如果它已停止，请启动它。如果它随即退出或仍在运行，其日志会给出原因。如果它的地址已变更，请重启它并再次运行 doctor。",
+  "member.repairing":
+    "{member} 正在运行，但其数据不可用，正在等待修复：{reason}。该问题解决后它会自行继续；其日志给出了损坏情况和其他处理方法。",
   "member.moved":
     "{member} 正在 {urls} 运行，但其他成员连接的是 {registered}。如果它的地址已变更，请运行此命令。如果该进程使用的是成员磁盘的副本，请改为停止它：副本可能丢失已确认的写入。",
   "member.movedAlone":

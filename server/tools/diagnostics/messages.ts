@@ -134,7 +134,9 @@ export const texts = {
     "The member at {url} is running, but rejected this client: {reason}. Pass a valid client certificate with --cert and --key.",
   "cluster.unreachable": "Failed to list the members: {reason}",
   "member.dead":
-    "{member} is unreachable at {endpoint}: {reason}. Start it if it has stopped. If it exits or is still running, as during a repair, its log gives the cause. If its address has changed, restart it and run doctor again.",
+    "{member} is unreachable at {endpoint}: {reason}. Start it if it has stopped. If it exits or is still running, its log gives the cause. If its address has changed, restart it and run doctor again.",
+  "member.repairing":
+    "{member} is running, but its data is unusable, and it waits for its repair: {reason}. It continues by itself once that is resolved; its log names the damage and the alternatives.",
   "member.moved":
     "{member} is running at {urls}, but its peers dial {registered}. If its address has changed, run this command. If that process uses a copy of the member's disk, stop it instead: a copy can lose acknowledged writes.",
   "member.movedAlone":

@@ -77,8 +77,9 @@ export async function tryPort(
 
 export interface Failure {
   /**
-   * A {@link QuorateError} code, a Node.js system error code, or a diagnosis: `STARTING`, `NOT_STARTED`, `OTHER_MEMBER`,
-   * `OTHER_CLUSTER`, `TLS_REQUIRED`, `TLS_UNSUPPORTED`, `TLS_CLIENT_REJECTED`, `TLS_SERVER_REJECTED` or `TLS_CLOCK`.
+   * A {@link QuorateError} code, a Node.js system error code, or a diagnosis: `STARTING`, `REPAIRING`, `NOT_STARTED`,
+   * `OTHER_MEMBER`, `OTHER_CLUSTER`, `TLS_REQUIRED`, `TLS_UNSUPPORTED`, `TLS_CLIENT_REJECTED`, `TLS_SERVER_REJECTED` or
+   * `TLS_CLOCK`.
    */
   readonly code: string;
   readonly reason: string;

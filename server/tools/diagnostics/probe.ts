@@ -3,6 +3,7 @@
 // login, or expect other TLS settings.
 import { X509Certificate } from "node:crypto";
 import type { Client, MemberStatus, TlsOptions } from "../../../sdk/index.ts";
+import { repairWaitText } from "../../lib/repair-wait-text.ts";
 import { HttpStatusError, httpGet } from "../../lib/system/system-http-get.ts";
 import { type MemberMetrics, readMemberMetrics } from "./member-metrics.ts";
 import { connectFailureOf, type Failure, isTlsFailure, withOtherScheme } from "./port.ts";
@@ -158,8 +159,13 @@ async function readVersion(
     return { version, clock: clockOf(headers) };
   } catch (error) {
     const clock = error instanceof HttpStatusError ? clockOf(error.headers) : undefined;
-    return { failure: connectFailureOf(error) ?? tlsFailureOf(error), clock };
+    return { failure: connectFailureOf(error) ?? tlsFailureOf(error) ?? repairOf(error), clock };
   }
+}
+
+function repairOf(error: unknown): Failure | undefined {
+  if (!(error instanceof HttpStatusError) || !error.body.startsWith(repairWaitText)) return undefined;
+  return { code: "REPAIRING", reason: error.body.slice(repairWaitText.length).trim() };
 }
 
 function tlsFailureOf(error: unknown): Failure | undefined {

@@ -187,6 +187,7 @@ export class SimHost {
           this.#responder = undefined;
         };
       },
+      onWait: async () => undefined,
       randomId: () => this.#randomId(),
       clock: process.clock,
       logger: this.#logger(),
@@ -195,7 +196,7 @@ export class SimHost {
     disk.makeDir(memberDir);
     await disk.syncDir("/");
     await resumeSetAside(options);
-    await repairIfNeeded(options);
+    await repairIfNeeded({ ...options, checkStoreExists: () => undefined });
     const fetchCluster = async (): Promise<undefined> => undefined;
     return loadIdentity(disk, memberDir, this.config, fetchCluster, () => joinIfNeeded(options));
   }

@@ -2,7 +2,7 @@
 // `openMemberCore` with a simulated clock, disk and transport.
 
 import { publish } from "../../../server/bootstrap/publish.ts";
-import { recordCorruption } from "../../../server/bootstrap/repair.ts";
+import { recordDamage } from "../../../server/bootstrap/repair.ts";
 import type { Message } from "../../../server/core/raft/message.ts";
 import type { RoleState } from "../../../server/core/raft/types.ts";
 import { ReplicaError } from "../../../server/core/replica/errors.ts";
@@ -239,7 +239,7 @@ export class SimMember {
     this.#run(life).catch(async (error: unknown) => {
       this.#onFailed(
         life,
-        this.#life === life ? await recordCorruption({ disk: this.#disk, dir: memberDir }, error) : error,
+        this.#life === life ? await recordDamage({ disk: this.#disk, dir: memberDir }, error) : error,
       );
     });
   }

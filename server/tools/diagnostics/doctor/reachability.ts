@@ -54,6 +54,7 @@ function checkEndpoint(context: CheckContext, address: AddressReport): readonly 
   if (failure === undefined) return [];
   const { code, reason } = failure;
   if (code === "OTHER_CLUSTER") return [finding("problem", "endpoint.foreign", { endpoint })];
+  if (code === "REPAIRING") return [finding("problem", "member.repairing", { member: endpoint, reason })];
   if (isLeaderless) {
     const missing = metrics?.peers?.known.filter((id) => !metrics.peers?.active.includes(id)) ?? [];
     const values = { endpoint, count: missing.length, peers: metrics?.peers?.known.length ?? 0 };
@@ -132,6 +133,8 @@ function checkUnreachable(context: CheckContext, member: MemberReport): readonly
   const { failure = { code: "UNKNOWN", reason: "" }, addresses, clientUrls, id, isLearner } = member;
   const url = addresses[0]?.url ?? clientUrls[0] ?? "";
   const values = { member: nameOf(member), endpoint: url, reason: failure.reason };
+  if (failure.code === "REPAIRING")
+    return [finding("problem", "member.repairing", { member: values.member, reason: failure.reason })];
   if (movesOf(report).has(id)) return [];
   if (isTlsFailure(failure)) return checkTls(context, { url, failure });
   if (isRunning(report, member)) return [finding(missingStatusLevel(report), "member.hidden", values)];
