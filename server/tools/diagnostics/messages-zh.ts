@@ -205,7 +205,8 @@ export const messagesZh = {
     "{member} 的数据已损坏（CORRUPT 警报），无法写入。请运行此命令，然后使用空的数据目录和该命令输出的变量启动该成员。",
   "store.corruptRejoin":
     "{member} 的数据已损坏（CORRUPT 警报），无法写入。请运行此命令，然后使用空的数据目录和该命令输出的 --join、--token 参数启动该成员。",
-  "store.repaired": "{member} 的数据曾损坏，集群已于 {time} 开始修复。请检查该机器的磁盘和内存；其日志记录了原因。",
+  "store.repaired":
+    "{member} 的数据曾损坏或丢失，集群已于 {time} 开始修复。请检查该机器的磁盘和内存；其日志记录了原因。",
   "store.corruptRemoved": "已移除成员 {member} 的 CORRUPT 警报仍在阻止写入。请解除该警报。",
   "store.diverged":
     "CORRUPT 警报正在阻止写入，且无法确认多数成员的数据完好。请使用 `quorate snapshot restore` 恢复备份，或使用 --force-new-cluster 启动一个数据完好的成员。",

@@ -230,7 +230,7 @@ export const texts = {
   "store.corruptRejoin":
     "The data of {member} is corrupt (alarm CORRUPT), so writes are rejected. Run this command, then start the member with an empty data directory and the --join and --token flags that the command prints.",
   "store.repaired":
-    "The data of {member} was corrupt, and the cluster began to repair it at {time}. Check that machine's disk and memory; its log names the cause.",
+    "The data of {member} was corrupt or lost, and the cluster began to repair it at {time}. Check that machine's disk and memory; its log names the cause.",
   "store.corruptRemoved": "The CORRUPT alarm of the removed member {member} still blocks writes. Disarm it.",
   "store.diverged":
     "The CORRUPT alarm blocks writes, and no majority of the members is known to be intact. Restore a backup with `quorate snapshot restore`, or start an intact member with --force-new-cluster.",

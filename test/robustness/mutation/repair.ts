@@ -62,6 +62,27 @@ export const repairMutants: readonly Mutant[] = [
     broken: "if (false) {",
   },
   {
+    name: "repair/last-good-copy-discarded",
+    description: "A member that has lost its WAL takes its data for worthless, and sets it aside without a grant.",
+    file: "server/bootstrap/repair.ts",
+    line: "const rejection = await new Joiner(",
+    broken: 'const rejection = damage.cause.includes("is missing") ? undefined : await new Joiner(',
+  },
+  {
+    name: "repair/lost-entries-not-recorded",
+    description: "A member that the leader has shown to be an older copy may start again under its ID.",
+    file: "server/bootstrap/repair.ts",
+    line: "error instanceof LostEntriesError || isCorruption(error);",
+    broken: "isCorruption(error);",
+  },
+  {
+    name: "repair/unmounted-wal-repaired",
+    description: "A member whose WAL volume is not mounted takes its WAL for lost, and rejoins on another disk.",
+    file: "server/datadir/wal-dir.ts",
+    line: "if (isOwn || isInDataDir) throw new MissingDataError(reason);",
+    broken: "throw new MissingDataError(reason);",
+  },
+  {
     name: "repair/granted-without-space",
     description: "A member sets its data aside, but has no space for a new store.",
     file: handler,

@@ -56,16 +56,17 @@ test("members join, are promoted and are replaced despite crashes", async () => 
     assert((total.probes.get(probe) ?? 0) > 0, `${probe} was never seen`);
 });
 
-test("corrupt members are repaired, and no repair destroys data", async () => {
+test("members with corrupt or lost data are repaired, and no repair destroys data", async () => {
   const total = new TotalCounts();
-  const isCovered = (): boolean => total.probes.has("member repaired");
+  const probes = ["member repaired", "member lost its WAL", "member lost its store", "member lost its latest entries"];
+  const isCovered = (): boolean => probes.every((probe) => total.probes.has(probe));
   for (let seed = 1; seed <= iterations(2, 100) || (seed <= 20 && !isCovered()); seed++) {
     const { failure, counts } = await runSeed(seed, { favourite: "repair" });
     const command = `npm run sim -- --seeds 1 --seed ${seed} --favourite repair --verbose`;
     assert.equal(failure, undefined, `seed ${seed}: ${failure}; again: ${command}`);
     total.add(counts);
   }
-  assert(isCovered(), "no member was repaired");
+  assert(isCovered(), `not all were seen: ${probes.join(", ")}`);
 });
 
 test("a run is determined by its seed", async () => {

@@ -85,6 +85,10 @@ export type JoinStep = (typeof joinSteps)[number] | (typeof repairSteps)[number]
 export const repairProbes = [
   ...repairSteps.map((step) => `crash at: ${step}` as const),
   "member repaired",
+  "member lost its store",
+  "member lost its WAL",
+  "member lost its latest entries",
+  "the last good store has no WAL",
   "two members damaged",
   "all members damaged",
   "one of two voters damaged",

@@ -1,5 +1,5 @@
-// The faults and checks of the repair scenario. It corrupts the store or the WAL of one, two or all members, and checks
-// that no repair destroys data. An operator steps in only if the cluster cannot be expected to heal by itself.
+// The faults and checks of the repair scenario. It corrupts or deletes the store or the WAL of one, two or all members,
+// and checks that no repair destroys data. An operator steps in only if the cluster cannot be expected to heal by itself.
 import { localRejoinFile, readRejoinFile } from "../../../server/bootstrap/rejoin-file.ts";
 import { credentialSetting } from "../../../server/core/replica/membership/records.ts";
 import { credentialDigest } from "../../../server/core/state/cluster/member-id.ts";
@@ -17,6 +17,16 @@ const hasBadRow = ({ image }: SimMember): boolean => image.leaseKeys.get(badKey)
 const maxRepairs = 3;
 const operatorDelayMs = 20_000;
 
+/** Whether the member lacks entries or its store, which no operator can undo. */
+const hasLostData = ({ damagedAfter, loss }: SimMember): boolean => damagedAfter !== undefined || loss !== undefined;
+
+interface Copy {
+  readonly host: SimHost;
+  readonly member: SimMember;
+  readonly lastIndex: number;
+  readonly restore: () => void;
+}
+
 export class RepairFaults {
   readonly #world: World;
   readonly #random: Random;
@@ -30,6 +40,8 @@ export class RepairFaults {
   readonly #askedMs = new Map<SimHost, number>();
   /** The hosts that have set their data aside and are not promoted yet. */
   readonly #rejoining = new Set<SimHost>();
+  /** An earlier state of a member, which is restored once the cluster has healed. */
+  #copy: Copy | undefined;
   #needsOperator = false;
   #recoveryMs: number | undefined;
 
@@ -61,19 +73,20 @@ export class RepairFaults {
     const random = this.#random;
     const voters = this.#voters();
     const intact = this.#hosts.filter((host) => voters.includes(host.member?.id ?? 0n) && !this.#unhealed.has(host));
-    const hasLostWal = [...this.#unhealed.values()].some(({ damagedAfter }) => damagedAfter !== undefined);
-    if (intact.length < 2 || this.#needsOperator || hasLostWal || this.#damagedMs.size >= maxRepairs) return;
+    const isOneLost = [...this.#unhealed.values()].some(hasLostData);
+    if (intact.length < 2 || this.#needsOperator || isOneLost || this.#damagedMs.size >= maxRepairs) return;
     const host = pick(random, intact);
     const member = host.member as SimMember;
-    if (random.below(4) === 0) {
+    const others = intact.filter((other) => other !== host);
+    let corrupted = [host, ...others].slice(0, pick(random, [1, 1, 1, 2, intact.length]));
+    if (random.below(2) === 0) {
       if (this.#unhealed.size > 0 || voters.length < 3 || !mayLose(host) || !this.#hasCredential(host)) return;
-      host.crash();
-      if (corruptWal(member, random)) this.#record(host, member);
-      host.start();
-      return;
+      this.#loseData(host, member);
+      if (member.loss !== "WAL" || random.below(3) === 0) return;
+      note("the last good store has no WAL");
+      corrupted = others;
     }
-    const count = pick(random, [1, 1, 1, 2, intact.length]);
-    for (const each of [host, ...intact.filter((other) => other !== host)].slice(0, count)) {
+    for (const each of corrupted) {
       each.member?.image.leaseKeys.set(badKey, Buffer.alloc(4));
       each.isDiskSmall = random.below(6) === 0;
       this.#needsOperator ||= !this.#hasCredential(each);
@@ -81,8 +94,43 @@ export class RepairFaults {
     }
     this.#needsOperator ||= 2 * this.#unhealed.size >= voters.length || this.#damagedMs.size > maxRepairs;
     if (voters.length === 2) note("one of two voters damaged");
-    if (count === voters.length) note("all members damaged");
+    if (corrupted.length === voters.length) note("all members damaged");
     else if (this.#unhealed.size === 2) note("two members damaged");
+  }
+
+  #loseData(host: SimHost, member: SimMember): void {
+    const kind = pick(this.#random, ["bit", "store", "WAL", "WAL", "copy"] as const);
+    const lastIndex = member.core?.replica.raftStatus().lastIndex;
+    host.crash();
+    if (kind === "copy") {
+      if (lastIndex !== undefined) this.#copy = { host, member, lastIndex, restore: member.copyData() };
+    } else if (kind === "bit") {
+      if (corruptWal(member, this.#random)) this.#record(host, member);
+    } else {
+      host.loseFiles(member, kind);
+      this.#world.note(`member lost its ${kind}`);
+      this.#record(host, member);
+    }
+    host.start();
+  }
+
+  /**
+   * Restores the copy, if the leader remembers a later acknowledgement. A rollback that no leader witnesses is a stated
+   * limit, so call this only once the faults are over. Returns whether it did.
+   */
+  #rollBack(): boolean {
+    const copy = this.#copy;
+    this.#copy = undefined;
+    const leader = leaderOf(this.#world);
+    if (copy === undefined || copy.host.member !== copy.member || copy.member === leader) return false;
+    const { progress = [] } = leader?.core?.replica.raftStatus() ?? {};
+    const acknowledged = progress.find(({ id }) => id === copy.member.id)?.match ?? 0;
+    if (acknowledged <= copy.lastIndex || this.#damagedMs.size >= maxRepairs) return false;
+    copy.restore();
+    this.#world.note("member lost its latest entries");
+    this.#record(copy.host, copy.member);
+    copy.host.start();
+    return true;
   }
 
   #record(host: SimHost, member: SimMember): void {
@@ -97,6 +145,14 @@ export class RepairFaults {
     if (message.includes("asking the cluster to repair") && !this.#askedMs.has(host))
       this.#askedMs.set(host, scheduler.nowMs);
     if (message.startsWith("granted the repair")) this.#checkGrant(host);
+    if (message.startsWith("set the corrupt data aside")) this.#checkGoodCopyRemains(host);
+  }
+
+  #checkGoodCopyRemains(host: SimHost): void {
+    const isGood = ({ member }: SimHost): boolean => member !== undefined && !hasBadRow(member);
+    const discarded = this.#unhealed.get(host);
+    if (discarded?.loss === "WAL" && !this.#hosts.some((other) => other !== host && isGood(other)))
+      this.#fail(`${host.config.name} set aside the last good copy of the store`);
   }
 
   /** Damage that is older than every request must have been found by the scrubs that precede a grant. */
@@ -146,7 +202,7 @@ export class RepairFaults {
     }
     // A snapshot removes the row, and a flip in the WAL may be harmless.
     for (const [host, member] of this.#unhealed) {
-      const isIntact = !hasBadRow(member) && member.damagedAfter === undefined;
+      const isIntact = !hasBadRow(member) && !hasLostData(member);
       if (host.member === member && member.life?.isServing && isIntact) this.#unhealed.delete(host);
     }
     if (isFaultPhase()) return;
@@ -173,6 +229,7 @@ export class RepairFaults {
     if (running(this.#world).some(({ core }) => core?.replica.maintenance.corruption.isCorrupt))
       return "a member knows that it is corrupt";
     const keeping = this.#hosts.find(({ member }) => member?.disk.list(memberDir).includes(setAsideName));
-    return keeping && `${keeping.config.name} has not deleted its old data`;
+    if (keeping !== undefined) return `${keeping.config.name} has not deleted its old data`;
+    return this.#rollBack() ? "a member has just been rolled back" : undefined;
   }
 }

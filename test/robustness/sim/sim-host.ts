@@ -6,9 +6,11 @@ import { repairIfNeeded } from "../../../server/bootstrap/repair.ts";
 import { isCorruption } from "../../../server/core/replica/maintenance/corruption-handler.ts";
 import type { NewMemberRequest, NewMemberResponse } from "../../../server/core/replica/membership/join-protocol.ts";
 import { supportedFeatureVersions } from "../../../server/core/state/feature-version.ts";
-import { type Identity, loadIdentity } from "../../../server/datadir/identity.ts";
+import { isSegmentName } from "../../../server/core/wal/segment.ts";
+import { type Identity, loadIdentity, MissingDataError } from "../../../server/datadir/identity.ts";
 import { isQuarantined, quarantinePathOf } from "../../../server/datadir/quarantine.ts";
 import { resumeSetAside } from "../../../server/datadir/set-aside.ts";
+import { defaultWalDir } from "../../../server/datadir/wal-dir.ts";
 import type { Logger } from "../../../server/lib/logger.ts";
 import type { Random } from "../../../server/lib/random.ts";
 import { FeatureVersionMonitor } from "../../../server/member/feature-version-monitor.ts";
@@ -62,6 +64,8 @@ export class SimHost {
   /** Holds the rejoin file. */
   #stateDisk: MemoryDisk;
   #hadIdentity = false;
+  /** The store is not on the simulated disk, so its loss is recorded here until the next member is installed. */
+  #isStoreMissing = false;
   /** The corrupt member, until its data is set aside. */
   #quarantined: SimMember | undefined;
 
@@ -138,20 +142,33 @@ export class SimHost {
     if (!wasDamaged(member) || !(isCorruption(error) || isQuarantined(member.disk, memberDir))) return false;
     member.crash("kill");
     onStep(this, "stop for corruption");
-    if (isQuarantined(member.disk, memberDir)) {
-      member.isHeldDown = true;
-      this.member = undefined;
-      this.#quarantined = member;
-      this.#dataDisk = member.disk.copy(this.#diskOptions("write the identity"));
-    }
+    if (isQuarantined(member.disk, memberDir)) this.#holdForRepair(member);
     world.scheduler.after(100, () => this.start());
     return true;
+  }
+
+  #holdForRepair(member: SimMember): void {
+    member.isHeldDown = true;
+    this.member = undefined;
+    this.#quarantined = member;
+    this.#dataDisk = member.disk.copy(this.#diskOptions("write the identity"));
+  }
+
+  /** Stops the machine, and deletes its member's store or WAL segments. */
+  loseFiles(member: SimMember, loss: "store" | "WAL"): void {
+    this.crash();
+    member.loss = loss;
+    this.#isStoreMissing = loss === "store";
+    const walDir = defaultWalDir(memberDir);
+    if (loss === "WAL")
+      for (const name of member.disk.list(walDir).filter(isSegmentName)) member.disk.remove(`${walDir}/${name}`);
+    this.#holdForRepair(member);
   }
 
   /** Lets a corrupt member start as it is. Returns false if there is none, or if its data has been set aside. */
   liftQuarantine(): boolean {
     const member = this.#quarantined;
-    if (member === undefined || member.damagedAfter !== undefined) return false;
+    if (member === undefined || member.damagedAfter !== undefined || member.loss !== undefined) return false;
     this.crash();
     this.#quarantined = undefined;
     this.member = member;
@@ -193,10 +210,13 @@ export class SimHost {
       logger: this.#logger(),
       signal: new AbortController().signal,
     };
+    const checkStoreExists = (): void => {
+      if (this.#isStoreMissing) throw new MissingDataError("the store is missing");
+    };
     disk.makeDir(memberDir);
     await disk.syncDir("/");
     await resumeSetAside(options);
-    await repairIfNeeded({ ...options, checkStoreExists: () => undefined });
+    await repairIfNeeded({ ...options, checkStoreExists });
     const fetchCluster = async (): Promise<undefined> => undefined;
     return loadIdentity(disk, memberDir, this.config, fetchCluster, () => joinIfNeeded(options));
   }
@@ -210,6 +230,7 @@ export class SimHost {
       return;
     }
     this.#hadIdentity = true;
+    this.#isStoreMissing = false;
     const extend: Extension = (context) => this.#extend(context, identity);
     const onFailed = (error: unknown): boolean => this.#onMemberFailed(member, error);
     const member = this.#options.addMember(identity.memberId, { identity, disk: this.#dataDisk, extend, onFailed });

@@ -10,6 +10,7 @@ import type { ReplicaConfig } from "../../../server/core/replica/options.ts";
 import type { EventBatch } from "../../../server/core/state/mvcc/events.ts";
 import { StorageError } from "../../../server/core/storage/backend.ts";
 import { createMemoryImage, type MemoryImage } from "../../../server/core/storage/memory-store.ts";
+import { tableNames } from "../../../server/core/storage/tables.ts";
 import { WalError } from "../../../server/core/wal/wal-error.ts";
 import { type Identity, type InitialPeer, toInitialMember } from "../../../server/datadir/identity.ts";
 import { createDeferred } from "../../../server/lib/deferred.ts";
@@ -91,6 +92,8 @@ export interface Life {
   readonly ended: Promise<void>;
 }
 
+export type Loss = "store" | "WAL" | "latest entries";
+
 export const memberDir = "/member";
 const urlOf = (id: bigint): readonly string[] => [`sim://${id}`];
 const peerOf = (id: bigint): InitialPeer => ({ id, name: "", peerUrls: urlOf(id), isLearner: false });
@@ -148,6 +151,8 @@ export class SimMember {
   isEmptied = false;
   /** The last index before its WAL was corrupted. If set, the member may detect the corruption and fail to start. */
   damagedAfter: number | undefined;
+  /** What it has lost, so that it must never serve again. */
+  loss: Loss | undefined;
 
   constructor(options: SimMemberOptions) {
     this.id = options.id;
@@ -379,6 +384,7 @@ export class SimMember {
     await ready.promise;
     await this.#waitForFirstRead(core, life.process);
     life.isServing = true;
+    if (this.loss !== undefined) observer.onViolation(this, `serves, but has lost its ${this.loss}`, undefined);
     if (extension !== undefined) await extension.start();
     const { directoryId } = core.peerVerifier.identity;
     const attributes = { id, name: `member ${id}`, clientUrls: [], directoryId };
@@ -477,6 +483,20 @@ export class SimMember {
     this.#image = createMemoryImage();
     this.isEmptied = true;
     this.damagedAfter = undefined;
+  }
+
+  /** Copies the data of a stopped member. Returns a function that stops the member and restores the copy. */
+  copyData(): () => void {
+    const disk = this.#disk.copy(this.#diskOptions());
+    const image = createMemoryImage();
+    for (const table of tableNames)
+      for (const [key, value] of this.#image[table].entries()) image[table].set(key, value);
+    return () => {
+      this.crash("power");
+      this.#disk = disk;
+      this.#image = image;
+      this.loss = "latest entries";
+    };
   }
 
   #endLife(life: Life): void {

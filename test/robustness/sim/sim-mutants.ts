@@ -27,6 +27,8 @@ const rows: { readonly [name: string]: string | readonly [row: string, favourite
   "join/no-credential-required": ["M", "join"],
   "join/credential-unbound": ["M", "join"],
   "repair/granted-without-healthy-quorum": ["M", "repair"],
+  "repair/last-good-copy-discarded": ["M", "repair"],
+  "repair/lost-entries-not-recorded": ["M", "repair"],
   "repair/granted-without-space": ["M", "repair"],
   "repair/deleted-before-promotion": ["M", "repair"],
   "log/acknowledged-before-sync": "D2",
