@@ -41,7 +41,7 @@ const killers: readonly (readonly [mutant: string, file: string, test: string])[
   ["repair/outcome-ignores-events", "server/core/replica/corruption-checks", "a follower that applies a write"],
   ["repair/two-at-once", "server/core/replica/repair-handler", "a repair is granted to one"],
   ["repair/learner-replaces-voter-data", "server/member/repair", "a power loss at any step"],
-  ["repair/unmounted-wal-repaired", "server/member/lost-data", "stops while its WAL may be elsewhere"],
+  ["repair/unmounted-wal-repaired", "server/member/lost-data", "a member stops while its WAL"],
   ["repair/move-not-resumed", "server/member/repair", "a power loss at any step"],
   ["storage/commit-failure-ignored", "server/core/storage/generations", "a store rejects writes after a failure"],
   ["storage/copy-truncates-values", "server/core/storage/generations", "defragmentation copies every row"],

@@ -52,23 +52,27 @@ async function callUntil(signal: AbortSignal, sdk: typeof current, endpoints: st
   return rounds;
 }
 
-test("a rolling upgrade from a build without repairs fails no call of either SDK", async (t) => {
-  const buildDir = tempDir(t);
-  const oldBuild = { program: transpileCommit("358cf1cc", buildDir) };
-  const oldSdk = await import(pathToFileURL(join(buildDir, "dist", "recipes", "everything.js")).href);
-  await RollingCluster.run(t, oldBuild, async (cluster) => {
-    const endpoints = cluster.specs.map(({ clientUrl }) => clientUrl);
-    const done = new AbortController();
-    const upgrade = async (): Promise<void> => {
-      for (const index of [0, 1, 2]) await cluster.replace(index, {});
-      await cluster.moreWrites();
-    };
-    const [oldRounds, newRounds] = await Promise.all([
-      callUntil(done.signal, oldSdk, endpoints, "old"),
-      callUntil(done.signal, current, endpoints, "new"),
-      upgrade().finally(() => done.abort()),
-    ]);
-    assert(oldRounds > 0 && newRounds > 0);
-    t.diagnostic(`${oldRounds} rounds of the old SDK, ${newRounds} of this one`);
+const earlierBuilds = { "without repairs": "358cf1cc", "that repairs only corruption": "71d18991" };
+
+for (const [name, commit] of Object.entries(earlierBuilds)) {
+  test(`a rolling upgrade from a build ${name} fails no call of either SDK`, async (t) => {
+    const buildDir = tempDir(t);
+    const oldBuild = { program: transpileCommit(commit, buildDir) };
+    const oldSdk = await import(pathToFileURL(join(buildDir, "dist", "recipes", "everything.js")).href);
+    await RollingCluster.run(t, oldBuild, async (cluster) => {
+      const endpoints = cluster.specs.map(({ clientUrl }) => clientUrl);
+      const done = new AbortController();
+      const upgrade = async (): Promise<void> => {
+        for (const index of [0, 1, 2]) await cluster.replace(index, {});
+        await cluster.moreWrites();
+      };
+      const [oldRounds, newRounds] = await Promise.all([
+        callUntil(done.signal, oldSdk, endpoints, "old"),
+        callUntil(done.signal, current, endpoints, "new"),
+        upgrade().finally(() => done.abort()),
+      ]);
+      assert(oldRounds > 0 && newRounds > 0);
+      t.diagnostic(`${oldRounds} rounds of the old SDK, ${newRounds} of this one`);
+    });
   });
-});
+}

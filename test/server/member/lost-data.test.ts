@@ -193,35 +193,35 @@ describe("a member that has lost data", { concurrency: 4 }, () => {
         checkRepair(t, loss, hasWalFlag));
     }
   }
+});
 
-  test("stops while its WAL may be elsewhere, also if it needs a repair", async (t) => {
-    const { victim, other } = await startCluster(t, true);
-    const { machine } = victim;
-    await machine.stop();
-    renameSync(machine.walDir, `${machine.walDir}-unmounted`);
-    for (const hasStore of [true, false]) {
-      if (!hasStore) renameSync(machine.path(store), machine.path("moved"));
-      machine.hasWalFlag = false;
-      await assert.rejects(machine.start(), /is missing.*--wal-dir/);
-      machine.hasWalFlag = true;
-      await assert.rejects(machine.start(), /is missing.*volume is mounted/);
-      cpSync(other.machine.walDir, machine.walDir, { recursive: true, filter: (path) => !path.includes("holder") });
-      await assert.rejects(machine.start(), /does not belong to the data directory/);
-      remove(machine.walDir);
-    }
-    renameSync(`${machine.walDir}-unmounted`, machine.walDir);
-    renameSync(machine.path("moved"), machine.path(store));
-    assert.equal((await machine.start()).memberId, victim.member.memberId);
-  });
+test("a member stops while its WAL may be elsewhere, also if it needs a repair", async (t) => {
+  const { victim, other } = await startCluster(t, true);
+  const { machine } = victim;
+  await machine.stop();
+  renameSync(machine.walDir, `${machine.walDir}-unmounted`);
+  for (const hasStore of [true, false]) {
+    if (!hasStore) renameSync(machine.path(store), machine.path("moved"));
+    machine.hasWalFlag = false;
+    await assert.rejects(machine.start(), /is missing.*--wal-dir/);
+    machine.hasWalFlag = true;
+    await assert.rejects(machine.start(), /is missing.*volume is mounted/);
+    cpSync(other.machine.walDir, machine.walDir, { recursive: true, filter: (path) => !path.includes("holder") });
+    await assert.rejects(machine.start(), /does not belong to the data directory/);
+    remove(machine.walDir);
+  }
+  renameSync(`${machine.walDir}-unmounted`, machine.walDir);
+  renameSync(machine.path("moved"), machine.path(store));
+  assert.equal((await machine.start()).memberId, victim.member.memberId);
+});
 
-  test("starts under its ID if the missing files return before the repair", async (t) => {
-    const { victim, other } = await startCluster(t, false);
-    const { machine } = victim;
-    await Promise.all([machine.stop(), other.machine.stop()]);
-    renameSync(machine.path(store), machine.path("moved"));
-    await machine.startUntilWaiting();
-    await machine.stop();
-    renameSync(machine.path("moved"), machine.path(store));
-    assert.equal((await machine.start()).memberId, victim.member.memberId);
-  });
+test("a member starts under its ID if its missing files return before the repair", async (t) => {
+  const { victim, other } = await startCluster(t, false);
+  const { machine } = victim;
+  await Promise.all([machine.stop(), other.machine.stop()]);
+  renameSync(machine.path(store), machine.path("moved"));
+  await machine.startUntilWaiting();
+  await machine.stop();
+  renameSync(machine.path("moved"), machine.path(store));
+  assert.equal((await machine.start()).memberId, victim.member.memberId);
 });
