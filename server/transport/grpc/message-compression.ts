@@ -3,6 +3,7 @@
 
 import { gunzip } from "node:zlib";
 import { Status } from "nice-grpc-common";
+import { type Tenant, TenantQueue } from "../../lib/collections/tenant-queue.ts";
 import type { GrpcStatus } from "./grpc-status.ts";
 
 /** Returns the error status for a compressed message in an unsupported encoding. The messages match grpc-go's. */
@@ -15,12 +16,18 @@ export function encodingFailure(encoding: string): GrpcStatus | undefined {
   return { code: Status.UNIMPLEMENTED, details };
 }
 
+interface Decompression {
+  readonly take: () => Uint8Array | undefined;
+  readonly maxMessageBytes: number;
+  readonly onDone: (result: Buffer | GrpcStatus) => void;
+}
+
 /**
- * Decompresses one message at a time per server, in FIFO order. This bounds the memory used for
- * decompression, and leaves the thread pool available for WAL fsyncs. Each stream queues at most one message.
+ * Decompresses one message at a time per server. This bounds the memory used for decompression, and leaves the thread
+ * pool available for WAL fsyncs. Connections take turns, and each stream queues at most one message.
  */
 export class CompressionQueue {
-  readonly #waiting: ((done: () => void) => void)[] = [];
+  readonly #waiting = new TenantQueue<Decompression>();
   #isBusy = false;
 
   /**
@@ -30,29 +37,29 @@ export class CompressionQueue {
    *   call owns the message until then, so that ending the call frees it.
    */
   decompress(
+    connection: Tenant,
     take: () => Uint8Array | undefined,
     maxMessageBytes: number,
     onDone: (result: Buffer | GrpcStatus) => void,
   ): void {
-    this.#waiting.push((done) => {
-      const message = take();
-      if (message === undefined) {
-        done();
-        return;
-      }
-      gunzip(message, { maxOutputLength: maxMessageBytes }, (error, result) => {
-        onDone(error === null ? result : decompressionFailure(error, maxMessageBytes));
-        done();
-      });
-    });
+    this.#waiting.push(connection, { take, maxMessageBytes, onDone });
     if (!this.#isBusy) this.#next();
   }
 
-  readonly #next = (): void => {
-    const task = this.#waiting.shift();
-    this.#isBusy = task !== undefined;
-    task?.(this.#next);
-  };
+  #next(): void {
+    for (let job = this.#waiting.shift(); job !== undefined; job = this.#waiting.shift()) {
+      const { take, maxMessageBytes, onDone } = job;
+      const message = take();
+      if (message === undefined) continue;
+      this.#isBusy = true;
+      gunzip(message, { maxOutputLength: maxMessageBytes }, (error, result) => {
+        onDone(error === null ? result : decompressionFailure(error, maxMessageBytes));
+        this.#next();
+      });
+      return;
+    }
+    this.#isBusy = false;
+  }
 }
 
 function decompressionFailure(error: Error, maxMessageBytes: number): GrpcStatus {

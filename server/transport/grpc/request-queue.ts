@@ -3,6 +3,7 @@
 // applies backpressure to the client.
 
 import type { MemoryBudget } from "../../lib/memory-budget.ts";
+import type { ConnectionInfo } from "../call-context.ts";
 import type { GrpcStatus } from "./grpc-status.ts";
 import { type CompressionQueue, encodingFailure } from "./message-compression.ts";
 import { type MessageSink, type PushSource, pushTo } from "./push-source.ts";
@@ -12,6 +13,7 @@ export interface RequestQueueHost {
   readonly receiveBudget: MemoryBudget;
   readonly maxMessageBytes: number;
   readonly compression: CompressionQueue;
+  readonly connection: ConnectionInfo;
   /** The request's `grpc-encoding` header. */
   readonly encoding: string;
   decode(bytes: Buffer, start: number, end: number): unknown;
@@ -180,7 +182,7 @@ export class RequestQueue implements AsyncIterableIterator<unknown>, PushSource<
     }
     this.#compressed = bytes;
     const take = (): Buffer | undefined => this.#compressed;
-    this.#host.compression.decompress(take, this.#host.maxMessageBytes, (result) => {
+    this.#host.compression.decompress(this.#host.connection, take, this.#host.maxMessageBytes, (result) => {
       // The call ended during decompression, and `close` has already notified the readers.
       if (this.#compressed === undefined) return;
       this.#compressed = undefined;

@@ -113,7 +113,7 @@ export class SingleRequestCall extends GrpcCall implements MessageSink {
     this.#hasRun = true;
     const { compression, limits } = this.environment;
     const take = (): Buffer | undefined => this.#held;
-    compression.decompress(take, limits.maxReceiveMessageBytes, (result) => {
+    compression.decompress(this.connection, take, limits.maxReceiveMessageBytes, (result) => {
       if (this.isFinished) return;
       this.#release();
       if (Buffer.isBuffer(result)) this.#run(result, 0, result.length);

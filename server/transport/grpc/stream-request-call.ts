@@ -23,6 +23,7 @@ export class StreamRequestCall extends GrpcCall implements MessageSink {
     this.#queue = new RequestQueue({
       receiveBudget,
       compression,
+      connection: environment.connection,
       maxMessageBytes: limits.maxReceiveMessageBytes,
       encoding: this.requestEncoding,
       decode: (bytes, start, end) => {

@@ -27,6 +27,7 @@ export class H2HttpExchange implements StreamOwner {
     this.#body = new RequestQueue({
       receiveBudget: options.receiveBudget,
       compression: options.compression,
+      connection: options.connection,
       // Unused, because HTTP bodies are never decompressed.
       maxMessageBytes: options.limits.maxReceiveMessageBytes,
       encoding: "identity",
