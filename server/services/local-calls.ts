@@ -94,6 +94,7 @@ export class LocalCalls {
     if (caller.signal.aborted) ended.abort(caller.signal.reason);
     else caller.signal.addEventListener("abort", forwardAbort, { once: true });
     const context = contextOf(caller, ended.signal);
+    context.abort = (reason) => ended.abort(reason);
     const end = this.#begin(method, caller, context);
     try {
       const request =

@@ -32,7 +32,7 @@ const proxyHeaders = ["forwarded", "via", "x-forwarded-for", "x-forwarded-proto"
 /** Whether a request has the headers that HTTP proxies add. */
 export const isProxied = (metadata: RequestMetadata): boolean => proxyHeaders.some((name) => metadata.has(name));
 
-/** The context of any call, remote or in-process. */
+/** The context of any call, remote or in-process. Handlers write to it, so they must get it and not a derived object. */
 export interface CallContext {
   readonly metadata: RequestMetadata;
   readonly connection: ConnectionInfo;
@@ -42,6 +42,8 @@ export interface CallContext {
   readonly sendQuota?: ClientSendQuota | undefined;
   /** Aborted when the call is cancelled, for any reason. */
   readonly signal: AbortSignal;
+  /** Aborts the signal of a streaming call. Its handler still decides the status. */
+  abort?(reason: Error): void;
   /** The size of a unary request in bytes. The caller sets it before the handler runs. */
   requestBytes?: number;
   /** The authenticated user's name as a byte string. The services set it for the logs. */

@@ -70,7 +70,7 @@ class CallReply<Response> implements Reply<Response> {
 /** A stream that requires a leader. */
 interface LeaderStream {
   readonly path: string;
-  readonly controller: AbortController;
+  readonly context: CallContext;
   /** The consecutive checks that found no leader. */
   missed: number;
 }
@@ -121,47 +121,23 @@ export class Interceptor {
   }
 
   /**
-   * For streams with `hasleader` metadata, returns a context whose signal also aborts after three election timeouts
-   * without a leader. Otherwise the stream would hang on a partitioned member.
+   * Aborts a stream with `hasleader` metadata after three election timeouts without a leader. Otherwise it would hang on a
+   * partitioned member.
    */
-  #withLeader(
-    path: string,
-    context: CallContext,
-  ): { readonly context: CallContext; readonly stop: () => void; hasLost(): boolean } {
-    if (!wantsLeader(context)) return { context, stop: () => undefined, hasLost: () => false };
-    const controller = new AbortController();
-    const { signal } = controller;
-    const stream: LeaderStream = { path, controller, missed: 0 };
-    const forwardAbort = (): void => {
-      this.#leaderStreams.delete(stream);
-      controller.abort(context.signal.reason);
-    };
+  #watchLeader(stream: LeaderStream): void {
+    if (!wantsLeader(stream.context)) return;
     this.#leaderStreams.add(stream);
-    if (context.signal.aborted) forwardAbort();
-    else context.signal.addEventListener("abort", forwardAbort);
     this.#leaderCheck ??= repeat(this.#options.clock, this.#options.electionTimeoutMs, () => this.#checkLeader());
-    return {
-      // The context's getters use private fields, so they must be evaluated on the original object.
-      context: Object.create(context, {
-        signal: { value: signal },
-        metadata: { value: context.metadata },
-        // Logs read the user from the original object.
-        user: { get: () => Reflect.get(context, "user"), set: (user) => Reflect.set(context, "user", user) },
-      }) as CallContext,
-      stop: () => {
-        this.#leaderStreams.delete(stream);
-      },
-      hasLost: () => stream.missed >= maxMissedChecks,
-    };
   }
 
   /** One timer serves all streams, because a member may have tens of thousands. */
   #checkLeader(): void {
     for (const stream of this.#leaderStreams) {
       stream.missed = this.#options.hasLeader(stream.path) ? 0 : stream.missed + 1;
-      if (stream.missed < maxMissedChecks) continue;
+      // A caller may cancel its stream and never iterate it to its end.
+      if (stream.missed < maxMissedChecks && !stream.context.signal.aborted) continue;
       this.#leaderStreams.delete(stream);
-      stream.controller.abort(leaderLost);
+      stream.context.abort?.(leaderLost);
     }
     if (this.#leaderStreams.size > 0) return;
     this.#leaderCheck?.cancel();
@@ -246,17 +222,20 @@ export class Interceptor {
   ): (request: Request, context: CallContext) => AsyncIterable<Response> {
     const admit = this.#admissionOf(path, checkRequest);
     return (request, context) => {
-      const watched = this.#withLeader(path, context);
-      const translate = (error: unknown): unknown => this.#translate(watched.hasLost() ? noLeader : error);
+      const stream: LeaderStream = { path, context, missed: 0 };
+      const translate = (error: unknown): unknown =>
+        this.#translate(stream.missed >= maxMissedChecks ? noLeader : error);
+      const stop = (): void => void this.#leaderStreams.delete(stream);
+      this.#watchLeader(stream);
       try {
         const caller = admit(request, context);
         const responses =
           caller instanceof Promise
-            ? streamOnce(caller.then((known) => handler(request, watched.context, known)))
-            : handler(request, watched.context, caller);
-        return guardStream(responses, translate, watched.stop);
+            ? streamOnce(caller.then((known) => handler(request, context, known)))
+            : handler(request, context, caller);
+        return guardStream(responses, translate, stop);
       } catch (error) {
-        watched.stop();
+        stop();
         return failedStream(translate(error));
       }
     };

@@ -103,6 +103,10 @@ export abstract class ServerCall<Environment extends CallEnvironment = CallEnvir
     return this.#controller.signal;
   }
 
+  abort(reason: Error): void {
+    if (!this.signal.aborted) this.#controller!.abort(reason);
+  }
+
   // ---- Running the handler
 
   protected startDeadline(timeoutMs: number): void {
