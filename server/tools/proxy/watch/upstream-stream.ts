@@ -56,7 +56,8 @@ export class UpstreamStream {
   #pendingCreates: bigint[] = [];
   readonly #closing = new AbortController();
   #call: StreamCall | undefined;
-  #isOpening = false;
+  /** Set by the first watch. From then on there is exactly one call, attempt to open one, or backoff timer. */
+  #isStarted = false;
   #failures = 0;
   #timer: Timer | undefined;
   #silenceTimer: Timer | undefined;
@@ -77,8 +78,8 @@ export class UpstreamStream {
     const id = this.#nextId++;
     this.#watchers.set(id, watcher);
     this.#ids.set(watcher, id);
-    if (this.#call === undefined) this.#open();
-    else this.#create(id, watcher);
+    if (this.#call !== undefined) this.#create(id, watcher);
+    else if (!this.#isStarted) this.#open();
   }
 
   /** Cancels the watch. The watcher receives no further responses. */
@@ -149,8 +150,8 @@ export class UpstreamStream {
   }
 
   #open(): void {
-    if (this.#isOpening || this.#closing.signal.aborted) return;
-    this.#isOpening = true;
+    if (this.#closing.signal.aborted) return;
+    this.#isStarted = true;
     const { upstream, metadata } = this.#options;
     let call: StreamCall | undefined;
     let isEnded = false;
@@ -164,7 +165,6 @@ export class UpstreamStream {
     // Require a leader, so that a partitioned member ends the stream instead of stalling it.
     upstream.stream(path, { ...metadata, hasleader: "true" }, handlers, this.#closing.signal).then(
       (opened) => {
-        this.#isOpening = false;
         call = opened;
         if (this.#closing.signal.aborted) return opened.cancel();
         this.#call = opened;
@@ -172,10 +172,7 @@ export class UpstreamStream {
         if (isEnded) return this.#onEnd("upstream stream closed");
         for (const [id, watcher] of this.#watchers) this.#create(id, watcher);
       },
-      (error: Error) => {
-        this.#isOpening = false;
-        this.#onEnd(error.message);
-      },
+      (error: Error) => this.#onEnd(error.message),
     );
   }
 

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { type ServerError, Status } from "nice-grpc-common";
 import { WatchResponse } from "../../../../proto/gen/etcdserverpb/rpc.ts";
-import { CallFailure } from "../../../../sdk/internal.ts";
+import { CallFailure, type StreamHandlers } from "../../../../sdk/internal.ts";
 import { silentLogger } from "../../../../server/lib/logger.ts";
 import { toServerError } from "../../../../server/tools/proxy/grpc/upstream.ts";
 import { UpstreamStream, type UpstreamStreamOptions } from "../../../../server/tools/proxy/watch/upstream-stream.ts";
@@ -56,4 +56,31 @@ test("the progress requests of many clients share upstream requests, and ignored
   respond({ watchId: -1n, header: { revision: 3n } });
   assert.equal(served, 100);
   stream.close();
+});
+
+test("a watch that is added during the reconnect backoff opens no second upstream stream", async () => {
+  const clock = new VirtualClock();
+  const open = new Set<StreamHandlers>();
+  let creates = 0;
+  const upstream = {
+    async stream(_path: string, _metadata: unknown, handlers: StreamHandlers) {
+      open.add(handlers);
+      return { write: () => void (creates += 1), cancel: () => open.delete(handlers) };
+    },
+  } as unknown as UpstreamStreamOptions["upstream"];
+  const stream = new UpstreamStream({ upstream, metadata: {}, clock, logger: silentLogger, onDown() {} });
+  const spec = { key: Uint8Array.of(1), rangeEnd: new Uint8Array(), filters: [], prevKv: false };
+  const add = (): void =>
+    stream.add({ createRequest: () => ({ ...spec, startRevision: 0n, progressNotify: false }), onResponse() {} });
+  add();
+  await clock.settle();
+  const [first] = open;
+  open.clear();
+  first!.onEnd(new CallFailure(Status.UNAVAILABLE, "etcdserver: no leader", "answered"));
+  creates = 0;
+  add();
+  await clock.advance(2000);
+  assert.deepEqual([open.size, creates], [1, 2]);
+  stream.close();
+  assert.equal(open.size, 0);
 });
