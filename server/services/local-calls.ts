@@ -2,7 +2,7 @@
 // through the same interceptor and authorization as remote calls.
 
 import { ServerError, Status } from "nice-grpc-common";
-import type { Clock } from "../lib/clock.ts";
+import type { Clock, Timer } from "../lib/clock.ts";
 import type { CallContext, ConnectionInfo, RequestMetadata } from "../transport/call-context.ts";
 import type { CallObserver, ObservedCall } from "../transport/grpc/call-observer.ts";
 import { type GrpcMethod, methodsOf } from "../transport/grpc/grpc-method.ts";
@@ -39,6 +39,9 @@ export class LocalCalls {
   readonly #observer: CallObserver;
   readonly #pacer: Pacer | undefined;
   readonly #clock: Clock;
+  /** The streams whose callers are busy with a response, and the number of sweeps that each has taken for it. */
+  readonly #unread = new Map<CallContext, number>();
+  #sweepTimer: Timer | undefined;
 
   constructor(services: readonly BoundService[], { observer, pacer, clock }: LocalCallsOptions) {
     this.#observer = observer ?? {};
@@ -104,18 +107,37 @@ export class LocalCalls {
         // A send quota paces responses before they are built. Here they would hold memory that no pool counts.
         if (this.#pacer !== undefined && caller.sendQuota === undefined)
           await this.#pacer.wait(caller.connection.account);
+        if (context.holdsContendedMemory !== undefined) this.#unread.set(context, 0);
+        this.#scheduleSweep();
         yield this.#encode(method, response);
+        this.#unread.delete(context);
+        if (ended.signal.reason === tooSlow) throw tooSlow;
       }
       end();
     } catch (error) {
       end(error);
       throw error;
     } finally {
+      this.#unread.delete(context);
       caller.signal.removeEventListener("abort", forwardAbort);
       ended.abort(cancelledByCaller);
       // Has an effect only if the caller ended the iteration early.
       end(cancelledByCaller);
     }
+  }
+
+  /** The transport drops a slow client by what it has buffered, and cannot see what a local call holds behind that. */
+  #scheduleSweep(): void {
+    if (this.#unread.size === 0) return;
+    this.#sweepTimer ??= this.#clock.setTimer(sweepIntervalMs, () => {
+      this.#sweepTimer = undefined;
+      for (const [context, sweeps] of this.#unread) {
+        if (sweeps >= maxUnreadSweeps && context.holdsContendedMemory?.()) context.abort?.(tooSlow);
+        if (context.signal.aborted) this.#unread.delete(context);
+        else this.#unread.set(context, sweeps + 1);
+      }
+      this.#scheduleSweep();
+    });
   }
 
   /** Reports the start of a call to the observer. Returns an idempotent function that reports its end. */
@@ -160,6 +182,13 @@ export class LocalCalls {
   }
 }
 
+const sweepIntervalMs = 1000;
+/** A caller that takes longer for one response loses its stream if others need the memory. */
+const maxUnreadSweeps = 10;
+const tooSlow = new ServerError(
+  Status.RESOURCE_EXHAUSTED,
+  "quorate: too many events are waiting for this client, and others need the memory; open a new stream",
+);
 const cancelledByCaller = new CallAborted("cancelled");
 const succeeded: GrpcStatus = { code: Status.OK, details: "" };
 const failed: GrpcStatus = { code: Status.UNKNOWN, details: "" };

@@ -44,6 +44,11 @@ export interface CallContext {
   readonly signal: AbortSignal;
   /** Aborts the signal of a streaming call. Its handler still decides the status. */
   abort?(reason: Error): void;
+  /**
+   * Set by a handler that queues data for its client. While it returns true, the call is ended if the client reads too
+   * slowly.
+   */
+  holdsContendedMemory?: (() => boolean) | undefined;
   /** The size of a unary request in bytes. The caller sets it before the handler runs. */
   requestBytes?: number;
   /** The authenticated user's name as a byte string. The services set it for the logs. */
@@ -66,11 +71,6 @@ export interface TransportCallContext extends CallContext {
   readonly sendQuota: ClientSendQuota;
   /** The call's deadline on the transport's clock, or undefined if the client set none. */
   readonly deadlineMs: number | undefined;
-  /**
-   * Set by a handler that queues data for its client. While it returns true, the call is reset if the client reads too
-   * slowly.
-   */
-  holdsContendedMemory: (() => boolean) | undefined;
   /** Sends the response after the handler returned {@link respondsLater}. Does nothing if the call has finished. */
   respond(response: unknown): void;
   /** Fails the call as if the handler had thrown `error`. */

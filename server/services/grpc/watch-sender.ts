@@ -56,7 +56,7 @@ export class WatchSender {
     this.#authorizer = authorizer;
     this.#sendQuota = context.sendQuota;
     this.#canShare = isTransportContext(context);
-    if (isTransportContext(context)) context.holdsContendedMemory = () => stream.holdsContendedMemory;
+    context.holdsContendedMemory = () => stream.holdsContendedMemory;
     this.#paced = new PacedStream(wake);
   }
 

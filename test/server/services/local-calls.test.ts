@@ -4,6 +4,7 @@ import { test } from "node:test";
 import { setImmediate } from "node:timers/promises";
 import { setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
+import { Status } from "nice-grpc-common";
 import { KVDefinition, WatchDefinition } from "../../../proto/gen/etcdserverpb/rpc.ts";
 import { bindService } from "../../../server/services/grpc/bound-service.ts";
 import { type LocalCaller, LocalCalls } from "../../../server/services/local-calls.ts";
@@ -50,4 +51,33 @@ test("a stream that has ended is not retained by a listener on its signal", asyn
   runInNewContext("gc")();
   assert.equal(signalRef!.deref(), undefined);
   assert.equal(signal.aborted, false);
+});
+
+test("a caller that stops reading loses its stream only while others need the memory that it holds", async () => {
+  const clock = new VirtualClock();
+  let isContended = false;
+  let handlerSignal!: AbortSignal;
+  const service = bindService(WatchDefinition, {
+    async *watch(_requests, context) {
+      handlerSignal = context.signal;
+      context.holdsContendedMemory = () => isContended;
+      for (;;) yield {};
+    },
+  });
+  const { signal } = new AbortController();
+  const caller = { metadata: new Map(), connection: { peer: "127.0.0.1:1" }, signal } as unknown as LocalCaller;
+  const responses = new LocalCalls([service], { clock }).stream("/etcdserverpb.Watch/Watch", new Uint8Array(), caller);
+  await responses.next();
+  await clock.advance(60_000);
+  isContended = true;
+  for (let count = 0; count < 10; count++) {
+    await responses.next();
+    await clock.advance(5000);
+  }
+  assert.equal(handlerSignal.aborted, false);
+  await clock.advance(10_000);
+  assert.equal(handlerSignal.aborted, true);
+  await assert.rejects(responses.next(), { code: Status.RESOURCE_EXHAUSTED });
+  await clock.advance(1000);
+  assert.equal(clock.nextDueMs, undefined);
 });

@@ -6,7 +6,6 @@ import type { MemoryBudget } from "../../../lib/memory-budget.ts";
 import { serviceDefinitions } from "../../../services/auth/rpc-path.ts";
 import { ResponseStream } from "../../../services/grpc/response-stream.ts";
 import type { CallContext } from "../../../transport/call-context.ts";
-import { isTransportContext } from "../../../transport/call-context.ts";
 import type { MethodDefinition, ServiceDefinition } from "../../../transport/grpc/grpc-method.ts";
 import type { Namespace } from "./namespace.ts";
 import { isAllowedInNamespace, notForwardedError } from "./namespace-scope.ts";
@@ -81,7 +80,7 @@ function passStream(
   let isPaused = false;
   let failure: CallFailure | undefined;
   let isEnded = false;
-  if (isTransportContext(context)) context.holdsContendedMemory = () => queuePool.isFull && waiting.length > 0;
+  context.holdsContendedMemory = () => queuePool.isFull && waiting.length > 0;
   const take = (): Uint8Array | undefined => {
     queuePool.release(waiting[0]?.length ?? 0);
     return waiting.shift();

@@ -9,7 +9,6 @@ import { clampToSafeInteger } from "../../../lib/wire/wire-reader.ts";
 import { RequestStream } from "../../../services/grpc/request-stream.ts";
 import { ResponseStream } from "../../../services/grpc/response-stream.ts";
 import type { CallContext } from "../../../transport/call-context.ts";
-import { isTransportContext } from "../../../transport/call-context.ts";
 import type { EncodedMessage } from "../../../transport/grpc/encoded-message.ts";
 import { PacedStream } from "../../../transport/send-quota.ts";
 import type { Upstream } from "../grpc/upstream.ts";
@@ -66,9 +65,7 @@ export class ClientWatches {
   constructor(requests: AsyncIterable<WatchRequest>, options: ClientWatchesOptions) {
     this.#options = options;
     const { sendQuota } = options.context;
-    if (isTransportContext(options.context)) {
-      options.context.holdsContendedMemory = () => options.queuePool.isFull && this.#queueBytes > maxReducedQueueBytes;
-    }
+    options.context.holdsContendedMemory = () => options.queuePool.isFull && this.#queueBytes > maxReducedQueueBytes;
     const paced = new PacedStream(() => this.responseStream.wake());
     this.responseStream = new ResponseStream({
       signal: options.context.signal,
