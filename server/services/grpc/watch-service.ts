@@ -12,7 +12,7 @@ import type { Clock, Timer } from "../../lib/clock.ts";
 import type { Logger } from "../../lib/logger.ts";
 import type { Metrics } from "../../lib/metrics/metrics.ts";
 import type { Random } from "../../lib/random.ts";
-import { repeat } from "../../lib/sleep.ts";
+import { nextTurn, repeat } from "../../lib/sleep.ts";
 import { clampToSafeInteger } from "../../lib/wire/wire-reader.ts";
 import type { CallContext } from "../../transport/call-context.ts";
 import type { EncodedMessage } from "../../transport/grpc/encoded-message.ts";
@@ -43,6 +43,12 @@ export interface WatchServiceOptions {
   readonly fragmentBytes: number;
 }
 
+/**
+ * A progress request or probe visits every watcher of its stream, and one socket read can hold thousands of them. A stream
+ * with more watchers than this gets one per event loop iteration.
+ */
+const maxWatchersWithoutYield = 256;
+
 export function createWatchService(options: WatchServiceOptions): BoundService {
   const { header, fragmentBytes } = options;
   const sending = { header, fragmentBytes, sendMetrics: new WatchSendMetrics(options.metrics, options.clock) };
@@ -69,8 +75,20 @@ function serveStream(
   let progress: Timer | undefined;
   const authorizer = new WatchAuthorizer(options, stream, context);
   let requestStream: RequestStream<WatchRequest> | undefined;
-  /** Further requests are paused while a create request is being authorized, or a probe waits for its response. */
-  let isAuthorizing = false;
+  let isPaused = false;
+  /** Pauses further requests until `work` has finished. Returns the result for `take`. */
+  const pauseFor = (work: Promise<unknown>): false => {
+    isPaused = true;
+    work
+      .then(() => {
+        isPaused = false;
+        if (!stream.isOverrun) requestStream?.resume();
+      })
+      .catch((error: unknown) => responseStream.end(error));
+    return false;
+  };
+  const yieldIfWide = (): Promise<void> | undefined =>
+    stream.watchers.size > maxWatchersWithoutYield ? nextTurn(options.clock) : undefined;
   const createWatcher = (create: WatchCreate, denial: string | undefined): void => {
     if (stream.isClosed) return;
     if (denial !== undefined) {
@@ -87,7 +105,7 @@ function serveStream(
     next: () => sender.next(),
     onSent: () => {
       sender.onSent();
-      if (!stream.isOverrun && !isAuthorizing) requestStream?.resume();
+      if (!stream.isOverrun && !isPaused) requestStream?.resume();
     },
     onEnd: () => {
       progress?.cancel();
@@ -100,21 +118,16 @@ function serveStream(
     take: ({ requestUnion }) => {
       // Unknown request types are ignored, as in etcd.
       if (requestUnion?.$case === "cancelRequest") hub.cancel(stream, requestUnion.value.watchId);
-      else if (requestUnion?.$case === "progressRequest") hub.requestProgress(stream);
-      else if (requestUnion?.$case === "createRequest") {
+      else if (requestUnion?.$case === "progressRequest") {
+        hub.requestProgress(stream);
+        const turn = yieldIfWide();
+        if (turn !== undefined) return pauseFor(turn);
+      } else if (requestUnion?.$case === "createRequest") {
         const create = toWatchCreate(requestUnion.value);
-        const denial = isProbe(create) ? probes.respond() : authorizer.denialOf(create);
-        if (denial instanceof Promise) {
-          isAuthorizing = true;
-          denial
-            .then((reason) => {
-              isAuthorizing = false;
-              createWatcher(create, reason);
-              if (!stream.isOverrun) requestStream?.resume();
-            })
-            .catch((error: unknown) => responseStream.end(error));
-          return false;
-        }
+        const onDecided = (reason: string | undefined): void => createWatcher(create, reason);
+        if (isProbe(create)) return pauseFor(probes.respond().then(onDecided).then(yieldIfWide));
+        const denial = authorizer.denialOf(create);
+        if (denial instanceof Promise) return pauseFor(denial.then(onDecided));
         createWatcher(create, denial);
       }
       // Backpressure: stop reading requests while the client is not reading responses.

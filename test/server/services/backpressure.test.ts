@@ -1,7 +1,7 @@
 // Tests that streams paused by backpressure always resume, so that every request gets a response.
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { WatchRequest } from "../../../proto/gen/etcdserverpb/rpc.ts";
+import { WatchRequest } from "../../../proto/gen/etcdserverpb/rpc.ts";
 import type { Replica } from "../../../server/core/replica/replica.ts";
 import { StateMachine } from "../../../server/core/state/state-machine.ts";
 import { BufferedBackend } from "../../../server/core/storage/buffered-backend.ts";
@@ -245,3 +245,37 @@ test("a watch stream copies one fragment at a time, so a stalled client does not
   assert(sender.next()!.sizeBytes > 2 ** 20);
   assert(process.memoryUsage().arrayBuffers - before < 2 ** 23);
 });
+
+for (const hasleader of ["true", "false"]) {
+  test(`the transport learns what a watch stream holds, with hasleader: ${hasleader}`, () => {
+    const controller = new AbortController();
+    const context = {
+      metadata: new Map([["hasleader", hasleader]]),
+      signal: controller.signal,
+    } as never as CallContext;
+    const serve: (requests: unknown, context: CallContext) => unknown = watchers(createRandom(seed)).serve;
+    serve({ [pushTo]: () => undefined }, context);
+    assert.equal(context.holdsContendedMemory?.(), false);
+    controller.abort();
+  });
+}
+
+const probe = { key: Uint8Array.of(1), rangeEnd: Uint8Array.of(1), startRevision: -1n, progressNotify: true };
+const visitsOfAllWatchers = {
+  "progress request": WatchRequest.fromPartial({ requestUnion: { $case: "progressRequest", value: {} } }),
+  probe: WatchRequest.fromPartial({ requestUnion: { $case: "createRequest", value: probe } }),
+};
+
+for (const [name, request] of Object.entries(visitsOfAllWatchers)) {
+  test(`a stream with many watchers gets one ${name} per event loop iteration`, async () => {
+    const { requests, serve } = watchers(createRandom(seed));
+    const client = new Client([...requests.slice(0, 1000), request, request, request]);
+    client.open(serve, true);
+    client.send();
+    await new Promise(setImmediate);
+    assert.equal(client.answers, 1001);
+    await clock.advance(1);
+    assert.equal(client.answers, 1003);
+    client.close();
+  });
+}

@@ -4,6 +4,7 @@
 
 import { ServerError } from "nice-grpc-common";
 import type { ResponseHeader, WatchCreateRequest, WatchRequest } from "../../../../proto/gen/etcdserverpb/rpc.ts";
+import type { Clock, Timer } from "../../../lib/clock.ts";
 import type { MemoryBudget } from "../../../lib/memory-budget.ts";
 import { clampToSafeInteger } from "../../../lib/wire/wire-reader.ts";
 import { RequestStream } from "../../../services/grpc/request-stream.ts";
@@ -12,7 +13,7 @@ import type { CallContext } from "../../../transport/call-context.ts";
 import type { EncodedMessage } from "../../../transport/grpc/encoded-message.ts";
 import { PacedStream } from "../../../transport/send-quota.ts";
 import type { Upstream } from "../grpc/upstream.ts";
-import type { UpstreamStream } from "./upstream-stream.ts";
+import { minProgressIntervalMs, type UpstreamStream } from "./upstream-stream.ts";
 import type { Receiver, WatchBroadcast, WatchSpec } from "./watch-broadcast.ts";
 import type { WatchCoalescer } from "./watch-coalescer.ts";
 import type { EventBatch, SharedCharge, UpstreamResponse } from "./watch-message.ts";
@@ -22,6 +23,7 @@ export interface ClientWatchesOptions {
   readonly coalescer: WatchCoalescer;
   readonly upstream: Upstream;
   readonly context: CallContext;
+  readonly clock: Clock;
   /** Applies the namespace to a client's key range. */
   readonly toMember: (spec: WatchSpec) => WatchSpec;
   /** The queued messages of all streams. */
@@ -61,6 +63,7 @@ export class ClientWatches {
   /** Sequence numbers of progress requests. A response also satisfies all earlier requests. */
   #progressRequests = 0;
   #progressResponses = 0;
+  #progressTimer: Timer | undefined;
 
   constructor(requests: AsyncIterable<WatchRequest>, options: ClientWatchesOptions) {
     this.#options = options;
@@ -122,6 +125,7 @@ export class ClientWatches {
 
   #onEnd(): void {
     this.#requestStream?.stop();
+    this.#progressTimer?.cancel();
     for (const watch of this.#watches.values()) watch.finish();
     for (const step of this.#steps) if (step.kind === "create") step.watch.finish();
     this.#steps.length = 0;
@@ -229,12 +233,22 @@ export class ClientWatches {
     this.#send(messageOf({ header: this.#header(), watchId, canceled: true }));
   }
 
+  /** Requests in quick succession share a response, because each takes time and memory for every watch of the stream. */
+  #requestProgress(): void {
+    this.#progressRequests++;
+    if (this.#progressTimer === undefined) this.#forwardProgressRequest();
+  }
+
   /**
-   * Responds to a progress request once every broadcast has reported progress. Sends nothing while a watch is behind or
+   * Responds to the latest progress request once every broadcast has reported progress. Sends nothing while a watch is behind or
    * starts at a future revision.
    */
-  #requestProgress(): void {
-    const sequence = ++this.#progressRequests;
+  #forwardProgressRequest(): void {
+    const sequence = this.#progressRequests;
+    this.#progressTimer = this.#options.clock.setTimer(minProgressIntervalMs, () => {
+      this.#progressTimer = undefined;
+      if (this.#progressRequests > sequence) this.#forwardProgressRequest();
+    });
     const broadcasts = new Set<WatchBroadcast | undefined>(
       [...this.#watches.values()].map(({ broadcast }) => broadcast),
     );

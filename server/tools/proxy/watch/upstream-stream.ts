@@ -42,7 +42,7 @@ const silenceLimit = { initialMs: 3_000, maxMs: 48_000 };
  * Progress requests within this time share one upstream request. Every SDK client sends one each second, and a member
  * visits all watchers of the stream for each.
  */
-const minProgressIntervalMs = 50;
+export const minProgressIntervalMs = 50;
 /** The callbacks of older upstream requests are dropped, because a member ignores requests while a watch is behind. */
 const maxPendingProgress = 100;
 

@@ -42,7 +42,7 @@ export class WatchService {
   }
 
   watch(requests: AsyncIterable<WatchRequest>, context: CallContext): AsyncIterable<EncodedMessage> {
-    const { upstream, namespace, queuePool } = this.#options;
+    const { upstream, namespace, clock, queuePool } = this.#options;
     const { hasleader: _, ...metadata } = metadataOf(context);
     const credentialsKey = credentialsKeyOf(metadata);
     const group = this.#groups.get(credentialsKey) ?? this.#createGroup(metadata);
@@ -51,6 +51,7 @@ export class WatchService {
       coalescer: group.coalescer,
       upstream,
       context,
+      clock,
       toMember: (spec) => (namespace === undefined ? spec : { ...spec, ...namespace.toMemberWatch(spec) }),
       queuePool,
       onEnd: () => {
