@@ -32,6 +32,7 @@ interface Waiter {
 interface Entry {
   readonly bytes: Buffer;
   readonly isCompressed: boolean;
+  next: Entry | undefined;
 }
 
 /** Fixed cost charged per buffered message, so that a flood of empty messages is also bounded. */
@@ -39,7 +40,9 @@ const entryOverheadBytes = 128;
 
 export class RequestQueue implements AsyncIterableIterator<unknown>, PushSource<unknown> {
   readonly #host: RequestQueueHost;
-  #entries: Entry[] = [];
+  /** A linked list, because a window holds 50,000 empty messages, and `shift` copies an array of that length. */
+  #first: Entry | undefined = undefined;
+  #last: Entry | undefined = undefined;
   #heldBytes = 0;
   #waiters: Waiter[] = [];
   /** Set if the handler consumes messages in push mode. */
@@ -56,13 +59,13 @@ export class RequestQueue implements AsyncIterableIterator<unknown>, PushSource<
 
   /** Whether no messages are buffered. */
   get isEmpty(): boolean {
-    return this.#entries.length === 0 && this.#compressed === undefined;
+    return this.#first === undefined && this.#compressed === undefined;
   }
 
   /** Adds a message. Returns false if the receive budget is exhausted. */
   push(isCompressed: boolean, bytes: Buffer, start: number, end: number): boolean {
     if (this.#isEnded) return true;
-    if (this.#isWanted && !isCompressed && this.#entries.length === 0 && this.#compressed === undefined) {
+    if (this.#isWanted && !isCompressed && this.isEmpty) {
       this.#deliver(bytes, start, end, end - start);
       return true;
     }
@@ -70,7 +73,10 @@ export class RequestQueue implements AsyncIterableIterator<unknown>, PushSource<
     if (!this.#host.receiveBudget.tryReserve(cost)) return false;
     this.#heldBytes += cost;
     // Copy the message, so that it does not retain the whole socket read while buffered.
-    this.#entries.push({ bytes: Buffer.from(bytes.subarray(start, end)), isCompressed });
+    const entry = { bytes: Buffer.from(bytes.subarray(start, end)), isCompressed, next: undefined };
+    if (this.#last === undefined) this.#first = entry;
+    else this.#last.next = entry;
+    this.#last = entry;
     this.#serve();
     return true;
   }
@@ -85,7 +91,7 @@ export class RequestQueue implements AsyncIterableIterator<unknown>, PushSource<
   close(error: unknown): void {
     this.#isEnded = true;
     this.#failure = error;
-    this.#entries = [];
+    this.#first = this.#last = undefined;
     this.#compressed = undefined;
     this.#host.receiveBudget.release(this.#heldBytes);
     this.#heldBytes = 0;
@@ -134,11 +140,13 @@ export class RequestQueue implements AsyncIterableIterator<unknown>, PushSource<
 
   #serve(): void {
     while (this.#isWanted && this.#compressed === undefined) {
-      const entry = this.#entries.shift();
+      const entry = this.#first;
       if (entry === undefined) {
         if (this.#isEnded) this.close(this.#failure);
         return;
       }
+      this.#first = entry.next;
+      if (this.#first === undefined) this.#last = undefined;
       if (entry.isCompressed) this.#decompress(entry.bytes);
       else {
         this.#release(entry.bytes);
