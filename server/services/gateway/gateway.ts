@@ -84,8 +84,6 @@ async function handleUnary(calls: LocalCalls, { method, body, caller, encoding }
 
 async function handleStream(calls: LocalCalls, call: Call): Promise<HttpResponse> {
   const { method, isRequestStream, body, caller } = call;
-  // The response's body is never iterated if the client has already left, so its `finally` block is not enough.
-  caller.signal.addEventListener("abort", () => body.release(), { once: true });
   const first = await body.next();
   const requests = isRequestStream ? remaining(first, body) : (first ?? new Uint8Array());
   const responses = calls.stream(method, requests, caller);

@@ -134,8 +134,7 @@ export class Interceptor {
   #checkLeader(): void {
     for (const stream of this.#leaderStreams) {
       stream.missed = this.#options.hasLeader(stream.path) ? 0 : stream.missed + 1;
-      // A caller may cancel its stream and never iterate it to its end.
-      if (stream.missed < maxMissedChecks && !stream.context.signal.aborted) continue;
+      if (stream.missed < maxMissedChecks) continue;
       this.#leaderStreams.delete(stream);
       stream.context.abort?.(leaderLost);
     }

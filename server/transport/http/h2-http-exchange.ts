@@ -5,7 +5,14 @@ import { RequestQueue } from "../grpc/request-queue.ts";
 import type { RequestHead } from "../hpack/request-head.ts";
 import type { AbortCause, H2Stream, StreamOwner } from "../http2/h2-stream.ts";
 import { errorCode } from "../http2-constants.ts";
-import { type HttpHandler, type HttpRequest, type HttpResponse, respond, textResponse } from "./http-handler.ts";
+import {
+  discardResponse,
+  type HttpHandler,
+  type HttpRequest,
+  type HttpResponse,
+  respond,
+  textResponse,
+} from "./http-handler.ts";
 
 export class H2HttpExchange implements StreamOwner {
   readonly #options: StreamEnvironment;
@@ -80,7 +87,7 @@ export class H2HttpExchange implements StreamOwner {
 
   async #run(handler: HttpHandler): Promise<void> {
     const response = await respond(handler, this.#request(), this.#options.onError);
-    if (this.#isFinished) return;
+    if (this.#isFinished) return discardResponse(response);
     const { body } = response;
     if (body === undefined || typeof body === "string" || body instanceof Uint8Array) {
       this.#end(response);

@@ -25,7 +25,7 @@ export interface HttpResponse {
   readonly status: number;
   /** Names must be lowercase. The transport adds `content-length` and `date`. */
   readonly headers?: Readonly<Record<string, string>>;
-  /** Strings are sent as UTF-8. An async iterable is streamed with backpressure. */
+  /** Strings are sent as UTF-8. An async iterable is streamed with backpressure. It is started even if the client has left. */
   readonly body?: string | Uint8Array | AsyncIterable<string | Uint8Array>;
 }
 
@@ -89,6 +89,11 @@ export async function respond(
     if (!request.signal.aborted) onError(error, request.target);
     return textResponse(500, "internal server error");
   }
+}
+
+/** Drops a response whose client has left. A generator runs its `finally` blocks only if it has been started. */
+export async function discardResponse({ body }: HttpResponse): Promise<void> {
+  if (typeof body === "object" && !(body instanceof Uint8Array)) for await (const _ of body) break;
 }
 
 export function textResponse(status: number, text: string): HttpResponse {

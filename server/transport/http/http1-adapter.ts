@@ -8,7 +8,7 @@ import { nextTurn, sleep } from "../../lib/sleep.ts";
 import type { ConnectionInfo } from "../call-context.ts";
 import { CallAborted } from "../grpc/grpc-status.ts";
 import { streamOverheadBytes, type TransportLimits } from "../limits.ts";
-import { type HttpHandler, type HttpRequest, type HttpResponse, respond } from "./http-handler.ts";
+import { discardResponse, type HttpHandler, type HttpRequest, type HttpResponse, respond } from "./http-handler.ts";
 
 export interface Http1AdapterOptions {
   readonly handler: HttpHandler;
@@ -142,9 +142,9 @@ export class Http1Adapter {
     const result = await respond(handler, toRequest(exchange, connection.info), onError);
     // Node.js delivers the last body chunk before it marks the message as complete.
     if (!message.complete) await nextTurn(clock);
-    if (response.destroyed || response.headersSent) return;
     try {
-      await this.#send(connection, exchange, result);
+      if (response.destroyed || response.headersSent) await discardResponse(result);
+      else await this.#send(connection, exchange, result);
     } catch (error) {
       if (!exchange.controller.signal.aborted) onError(error, message.url ?? "");
       response.destroy();

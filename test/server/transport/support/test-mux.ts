@@ -117,7 +117,7 @@ export async function createTestMux(
   const onError = (error: unknown): void => {
     errors.push(error);
   };
-  const http = createTestHandler(journal);
+  const http = options.http ?? createTestHandler(journal);
   const grpc = new GrpcServer({ http, onError, ...options }).add(EchoDefinition, createEchoService(journal));
   const tls =
     options.tlsOptions === undefined ? undefined : await TlsContext.open(options.tlsOptions, systemClock, logger);
