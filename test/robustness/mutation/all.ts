@@ -1,3 +1,4 @@
+import { abuseMutants } from "./abuse.ts";
 import { discoveryMutants } from "./discovery.ts";
 import { membershipMutants } from "./membership.ts";
 import type { Mutant } from "./mutant.ts";
@@ -16,6 +17,7 @@ import { walMutants } from "./wal.ts";
 import { watchMutants } from "./watch.ts";
 
 export const allMutants: readonly Mutant[] = [
+  ...abuseMutants,
   ...walMutants,
   ...discoveryMutants,
   ...membershipMutants,

@@ -7,12 +7,25 @@ import { isLongRun } from "../../support/iterations.ts";
 import { mutateEach } from "./mutate.ts";
 import { moveMutants, pkiMutants, renewalMutants } from "./pki.ts";
 
+/** The sweep waits 45 seconds for a starved client, so only a long run uses it. */
+const sweepKillers = [
+  ["transport/ended-calls-recurse", "a burst and a disconnect: get on gRPC with compression$"],
+  ["services/derived-context", "a reader that stops: replaying watch on gRPC with hasleader$"],
+  ["services/local-stream-never-dropped", "a reader that stops: observe on gRPC with no feature"],
+  ["proxy/second-upstream-stream", "a loss of the leader: every kind on proxy without auth"],
+] as const;
+
 const killers: readonly (readonly [mutant: string, file: string, test: string])[] = [
   [
     "state/hash-counts-superseded",
     "server/core/state/key-hash",
     "a known history has the hashes that etcd reported for it",
   ],
+  ["transport/ended-calls-recurse", "server/transport/compression-queue", "the messages of ended calls"],
+  ["services/derived-context", "server/services/backpressure", "the transport learns what a watch stream holds"],
+  ["services/local-stream-never-dropped", "server/services/local-calls", "a caller that stops reading"],
+  ["proxy/second-upstream-stream", "server/tools/proxy/upstream", "a watch that is added during"],
+  ...(isLongRun ? sweepKillers : []).map(([name, title]) => [name, "robustness/abuse/sweep", title] as const),
   ["state/scrub-stale-version-unseen", "server/core/state/scrub", "stale and missing rows are detected"],
   ["state/create-order-at-any-revision", "server/core/state/create-order-cache", "reads of a wait queue match a scan"],
   ["state/create-order-during-delete", "server/core/state/create-order-cache", "reads of a wait queue match a scan"],
