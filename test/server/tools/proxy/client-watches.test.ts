@@ -1,0 +1,36 @@
+// One client's watch stream on the proxy, with a fake upstream.
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { WatchRequest } from "../../../../proto/gen/etcdserverpb/rpc.ts";
+import { MemoryBudget } from "../../../../server/lib/memory-budget.ts";
+import { ClientWatches } from "../../../../server/tools/proxy/watch/client-watches.ts";
+import type { Receiver } from "../../../../server/tools/proxy/watch/watch-broadcast.ts";
+import { VirtualClock } from "../../../support/virtual-clock.ts";
+
+test("a flood of progress requests is forwarded as the first and the last", async () => {
+  const clock = new VirtualClock();
+  let forwarded = 0;
+  const broadcast = { stream: { requestProgress: () => forwarded++ }, leave() {} };
+  const attach = (watch: Receiver): void => {
+    watch.broadcast = broadcast as never;
+    watch.onCreated();
+  };
+  async function* requests(): AsyncGenerator<WatchRequest> {
+    yield WatchRequest.fromPartial({ requestUnion: { $case: "createRequest", value: {} } });
+    for (let count = 0; count < 1000; count++) yield { requestUnion: { $case: "progressRequest", value: {} } };
+  }
+  const { responseStream } = new ClientWatches(requests(), {
+    coalescer: { attach } as never,
+    upstream: { revision: 1, header: { clusterId: 1n, memberId: 1n, revision: 1n, raftTerm: 1n } } as never,
+    context: { signal: new AbortController().signal } as never,
+    clock,
+    toMember: (spec) => spec,
+    queuePool: new MemoryBudget(1024),
+    onEnd() {},
+  });
+  await clock.settle();
+  assert.equal(forwarded, 1);
+  await clock.advance(1000);
+  assert.equal(forwarded, 2);
+  responseStream.end();
+});
