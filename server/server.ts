@@ -313,6 +313,8 @@ async function buildInDirs(
   await publish(replica, { id: memberId, name: config.name, clientUrls, directoryId }, { randomId, clock, logger });
   forgetCrashesWhenStable(context, dirs);
   startScaleDown(context, core, removal.signal);
+  // A replacement that starts during the graceful shutdown is no copy.
+  parts.add(() => void replica.health.markLeaving());
   const close = () => parts.close();
   return { memberId, clusterId, ...urls, joinToken, replica, close, [Symbol.asyncDispose]: close };
 }

@@ -1,5 +1,6 @@
 // Assembles automatic membership for a running member: the join handler, the autopilot and the rejoin file. server.ts
 // and the simulator both use it.
+import { removeCopyMarkers } from "../bootstrap/copy-marker.ts";
 import { bootstrapsSingleMember } from "../bootstrap/former-cluster.ts";
 import type { JoinConfig } from "../bootstrap/join.ts";
 import { localRejoinFile, type RejoinFile, RejoinFileWriter } from "../bootstrap/rejoin-file.ts";
@@ -138,8 +139,9 @@ export class Membership {
   }
 
   async #updateRejoinFile(writer: RejoinFileWriter): Promise<void> {
-    const { clock, logger } = this.#options;
+    const { dirs, rejoinFile, clock, logger } = this.#options;
     const { signal } = this.#closed;
+    await removeCopyMarkers({ ...dirs, rejoinFile, logger });
     while (!signal.aborted) {
       let delayMs = this.#intervalMs;
       await this.#removeDataIfPromoted();

@@ -9,12 +9,10 @@ import { type Identity, StartError } from "../datadir/identity.ts";
 import { requestSetAside } from "../datadir/set-aside.ts";
 import { sleep } from "../lib/sleep.ts";
 import type { DialOptions } from "../peers/dial.ts";
-import { sendNewMemberRequest } from "../peers/join-exchange.ts";
-import { peerTimeouts } from "../peers/timeouts.ts";
 import type { MemberContext } from "./context.ts";
 import type { MemberCore } from "./core.ts";
 import type { MemberDirs } from "./env.ts";
-import { rejoinFileOf } from "./system-membership.ts";
+import { newMemberSender, rejoinFileOf } from "./system-membership.ts";
 
 interface MoveOptions {
   readonly identity: Identity;
@@ -37,15 +35,19 @@ export async function rejoinIfMoved(context: MemberContext, options: MoveOptions
   const over = new AbortController();
   void core.hasLeader.then(() => over.abort());
   parts.add(() => over.abort());
+  const send = newMemberSender(context, dirs.dir, options.tls);
   let logged: string | undefined;
   while (!over.signal.aborted) {
     await sleep(env.clock, intervalMs, over.signal);
     if (over.signal.aborted || !hasMoved(context, options)) continue;
-    const reason = await findObstacle(context, options).catch((error: unknown) => {
+    // If its registered URLs still work, the leader probes this very process, which must not pass for its original.
+    const unmark = core.replica.health.markLeaving();
+    const reason = await findObstacle(context, options, send).catch((error: unknown) => {
       // An unreadable rejoin file must not stop a member whose registered URLs may work.
       if (error instanceof StartError) return error.message;
       throw error;
     });
+    unmark();
     if (over.signal.aborted || (reason !== undefined && reason === logged)) continue;
     if (reason === undefined) {
       await forgetRegisteredUrls(env.disk, dirs.dir, rejoinFileOf(env, config));
@@ -68,13 +70,17 @@ function hasMoved({ config }: MemberContext, { identity, core }: MoveOptions): b
 }
 
 /** Returns the reason why this member must not be replaced yet, if any. */
-async function findObstacle({ env, config }: MemberContext, options: MoveOptions): Promise<string | undefined> {
-  const { identity, core, tls } = options;
-  const { dir } = options.dirs;
+async function findObstacle(
+  { env, config }: MemberContext,
+  { identity, core, dirs: { dir } }: MoveOptions,
+  send: ReturnType<typeof newMemberSender>,
+): Promise<string | undefined> {
   const record = findRejoinRecord(env.disk, dir, rejoinFileOf(env, config));
   if (record === undefined) return "it has no rejoin file; run `quorate doctor` on another member";
   const neededBytes = bytesForRejoin(core.backend.sizeBytes().inUse);
-  if (env.disk.freeBytes(dir) < neededBytes) return `it needs ${neededBytes} bytes of free space in ${dir}`;
+  // It asks even without enough space, so that a copy is recognized while its original runs.
+  const lack =
+    env.disk.freeBytes(dir) < neededBytes ? `it needs ${neededBytes} bytes of free space in ${dir}` : undefined;
   const request = {
     kind: "join",
     isMoveCheck: true,
@@ -85,14 +91,13 @@ async function findObstacle({ env, config }: MemberContext, options: MoveOptions
     token: undefined,
     credential: record.credential,
   } as const;
-  const dialOptions = { tls, clock: env.clock, timeoutMs: peerTimeouts(config.electionTimeoutMs).requestMs };
   const urls = new Set(record.peerUrls);
   const reasons: string[] = [];
   for (const url of urls) {
-    const response = await sendNewMemberRequest(url, request, dialOptions).catch(
+    const response = await send(url, request).catch(
       (error: Error) => ({ kind: "wait", reason: error.message }) as const,
     );
-    if (response.kind === "granted") return undefined;
+    if (response.kind === "granted") return lack;
     if (response.kind === "redirect") for (const leaderUrl of response.peerUrls) urls.add(leaderUrl);
     else reasons.push(`${url}: ${"reason" in response ? response.reason : "it does not replace moved members"}`);
   }

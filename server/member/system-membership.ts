@@ -1,6 +1,7 @@
 // Connects joining and automatic membership to real sockets, host names and tokens.
 
 import { randomBytes } from "node:crypto";
+import { withCopyMarker } from "../bootstrap/copy-marker.ts";
 import { hasForceFile } from "../bootstrap/force-new-cluster.ts";
 import { bootstrapsSingleMember, type FormerClusterOptions, findFormerCluster } from "../bootstrap/former-cluster.ts";
 import { shouldAdoptPeerUrls } from "../bootstrap/ignored-bootstrap-flags.ts";
@@ -53,6 +54,14 @@ export function rejoinFileOf(
 ): RejoinFile | undefined {
   const path = rejoinFile ?? defaultRejoinFile;
   return path === undefined ? undefined : { disk, path, isDefault: rejoinFile === undefined };
+}
+
+/** Returns the function with which a member asks to join, to be repaired or to move. */
+export function newMemberSender({ env, config, logger }: MemberContext, dir: string, tls: DialOptions["tls"]) {
+  const { clock, disk } = env;
+  const timeoutMs = peerTimeouts(config.electionTimeoutMs).requestMs;
+  const options = { disk, dir, rejoinFile: rejoinFileOf(env, config), logger: logger.child("bootstrap/copy-marker") };
+  return withCopyMarker(options, (url, request) => sendNewMemberRequest(url, request, { tls, clock, timeoutMs }));
 }
 
 /** Undefined without managed certificates. */
@@ -112,7 +121,7 @@ export async function joinOverNetwork(
     logger: joinLogger,
     signal,
     rejoinFile: rejoinFileOf(env, config),
-    send: (url, request) => sendNewMemberRequest(url, request, { tls, clock, timeoutMs: timeouts.requestMs }),
+    send: newMemberSender(context, dir, tls),
     fetchMembers: async (urls) =>
       (await fetchCluster(urls, { tls, clock, logger, timeoutMs: timeouts.dialMs }))?.members,
     // Before `init` creates the CAs, it listens for former peers itself.
@@ -135,22 +144,22 @@ export async function joinOverNetwork(
 
 /** See {@link repairIfNeeded}. An operator who forces a new cluster has chosen this member's data, whatever its state. */
 export async function repairOverNetwork(
-  { env, config, logger, parts }: MemberContext,
+  context: MemberContext,
   { dir, walDir }: MemberDirs,
   tls: DialOptions["tls"],
   onWait: JoinOptions["onWait"],
 ): Promise<void> {
+  const { env, config, logger, parts } = context;
   const { clock, disk } = env;
   if (config.forceNewCluster || hasForceFile(disk, dir)) return;
   const stopped = new AbortController();
   parts.add(() => stopped.abort());
-  const timeoutMs = peerTimeouts(config.electionTimeoutMs).requestMs;
   await repairIfNeeded({
     config,
     disk,
     dir,
     walDir,
-    send: (url, request) => sendNewMemberRequest(url, request, { tls, clock, timeoutMs }),
+    send: newMemberSender(context, dir, tls),
     checkStoreExists: () => env.checkStoreExists?.(dir),
     onWait,
     randomId,

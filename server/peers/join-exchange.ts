@@ -13,7 +13,9 @@ export async function sendNewMemberRequest(
   { kind, ...fields }: NewMemberRequest,
   options: DialOptions,
 ): Promise<NewMemberResponse> {
-  const line = toLine({ protocol: protocolName, version: protocolVersion, purpose: kind, ...fields });
+  // A leader that knows nothing of copies would ignore `isCopy` alone, but rejects an unknown purpose.
+  const purpose = "isCopy" in fields && fields.isCopy ? `copy-${kind}` : kind;
+  const line = toLine({ protocol: protocolName, version: protocolVersion, purpose, ...fields });
   try {
     const { socket, text } = await exchangeLines(url, line, options);
     socket.destroy();
@@ -36,7 +38,8 @@ export function decodeNewMemberRequest(line: string): NewMemberRequest | undefin
   const { maxFeatureVersion, token, credential, freeBytes, isMoveCheck } = fields;
   if (protocol !== protocolName || version !== protocolVersion) return undefined;
   if (purpose === "bootstrap-check") return { kind: purpose, memberId: unhex(memberId) };
-  if (purpose !== "join" && purpose !== "repair") return undefined;
+  const kind = String(purpose).replace(/^copy-/, "");
+  if (kind !== "join" && kind !== "repair") return undefined;
   const urls = textsOf(peerUrls);
   const hasValidUrls = urls.length > 0 && urls.length <= maxPeerUrls && urls.every(isValidPeerUrl);
   if (unhex(memberId) === 0n || !hasValidUrls || typeof maxFeatureVersion !== "number")
@@ -48,14 +51,15 @@ export function decodeNewMemberRequest(line: string): NewMemberRequest | undefin
     maxFeatureVersion,
     token: typeof token === "string" ? token : undefined,
     credential: typeof credential === "string" ? credential : undefined,
+    isCopy: kind !== purpose,
   };
-  return purpose === "join"
-    ? { kind: purpose, ...request, ...(isMoveCheck === true && { isMoveCheck }) }
-    : { kind: purpose, ...request, freeBytes: Number(freeBytes) || 0 };
+  return kind === "join"
+    ? { kind, ...request, ...(isMoveCheck === true && { isMoveCheck }) }
+    : { kind, ...request, freeBytes: Number(freeBytes) || 0 };
 }
 
 function decodeResponse(line: string): NewMemberResponse {
-  const { kind, reason, peerUrls, clusterId, members, featureVersion, hasBootstrapped } = parseObject(line);
+  const { kind, reason, peerUrls, clusterId, members, featureVersion, hasBootstrapped, isCopy } = parseObject(line);
   switch (kind) {
     case "joined":
       if (!Number.isSafeInteger(featureVersion) || !Array.isArray(members)) break;
@@ -64,7 +68,7 @@ function decodeResponse(line: string): NewMemberResponse {
       return { kind, peerUrls: textsOf(peerUrls) };
     case "wait":
     case "rejected":
-      return { kind, reason: String(reason) };
+      return { kind, reason: String(reason), ...(isCopy === true && { isCopy }) };
     // The listener rejected this member's certificate, which may be replaced without a restart.
     case "refused":
       return { kind: "wait", reason: String(reason) };

@@ -36,7 +36,7 @@ interface Condition {
   readonly isStalled: boolean;
 }
 
-type Peer = Condition & { readonly id: bigint };
+type Peer = Condition & { readonly id: bigint; readonly isLeaving: boolean };
 
 const checkIntervalMs = 250;
 /**
@@ -69,6 +69,7 @@ export class MemberHealth {
   #stall: Stall | undefined;
   #isLeader = false;
   #isUnavailable = false;
+  #leavingCount = 0;
   #canOthersWrite = false;
   #quarantineEndMs = Number.NEGATIVE_INFINITY;
   /** When each task may run next; infinite while it runs. */
@@ -118,6 +119,7 @@ export class MemberHealth {
     const { clock, isApplyPaused } = this.#options;
     const isStalled = this.#isUnavailable || isApplyPaused() || clock.nowMs() < this.#quarantineEndMs;
     const problems = [...(this.diskSpace.isFull ? ["no-space"] : []), ...(isStalled ? ["stalled"] : [])];
+    if (this.#leavingCount > 0) problems.push("leaving");
     return problems.length === 0 ? { kind: "done" } : { kind: "failed", code: problems.join() };
   }
 
@@ -129,6 +131,18 @@ export class MemberHealth {
     } finally {
       this.#isUnavailable = false;
     }
+  }
+
+  /** Reports to probes that this process is stopping or asks to be replaced, until the returned function is called. */
+  markLeaving(): () => void {
+    this.#leavingCount++;
+    return () => void this.#leavingCount--;
+  }
+
+  /** Whether a member, which may be this one, responds to a probe that is sent now, and is not leaving. */
+  async isRunning(id: bigint): Promise<boolean> {
+    if (id === this.#options.node.status().id) return this.#leavingCount === 0;
+    return (await this.#probe([id])).some(({ isLeaving }) => !isLeaving);
   }
 
   /** Whether all of these members respond to a probe and report no problem. */
@@ -235,7 +249,8 @@ export class MemberHealth {
       try {
         const response = await transport.call(id, { kind: "health" });
         const problems = response.kind === "failed" ? response.code.split(",") : [];
-        peers.push({ id, isFull: problems.includes("no-space"), isStalled: problems.some((p) => p !== "no-space") });
+        const isStalled = problems.some((problem) => problem !== "no-space");
+        peers.push({ id, isFull: problems.includes("no-space"), isStalled, isLeaving: problems.includes("leaving") });
       } catch (error) {
         if (!(error instanceof ReplicaError)) throw error;
       }

@@ -1,5 +1,6 @@
 // Members at new addresses, each in its own network namespace and with default settings.
 import assert from "node:assert/strict";
+import { execSync } from "node:child_process";
 import { cpSync, mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, type TestContext, test } from "node:test";
@@ -152,7 +153,7 @@ describe("members at new addresses", { skip, concurrency: 2 }, () => {
     assert.match(running.stdout, /still holding: true/);
   });
 
-  test("a copy at a new address replaces its original only once that is partitioned, and the original stops", async (t) => {
+  test("a copy at a new address replaces its partitioned original only after its command, and the original stops", async (t) => {
     const create = hostsOf(t);
     const [copy, ...hosts] = await Promise.all([create(30), create(1), create(2), create(3)]);
     const [a, b, original] = hosts;
@@ -165,10 +166,11 @@ describe("members at new addresses", { skip, concurrency: 2 }, () => {
     cpSync(original.cwd, copy.cwd, { recursive: true, filter: (path) => !path.endsWith(".config") });
     await original.start().waitForOutput(ready);
     await a.must("put", "k", "after the copy");
-    await copy.start(joinFlags).waitForOutput("has the same rejoin file and was reachable recently");
+    await copy.start(joinFlags).waitForOutput("this process is a copy");
     await untilMembers(hosts);
 
     await original.setLink("down");
+    execSync(/on this machine: (rm -f [^";]+)"/.exec(copy.member.output)![1]!);
     await untilMembers([a, b, copy]);
     assert.notEqual(await idOf(copy), oldId);
     assert.doesNotMatch(copy.member.output, new RegExp(`"local-member-id":"${oldId}".*"leader":"[0-9a-f]+"`));

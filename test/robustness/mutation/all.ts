@@ -1,6 +1,6 @@
 import { abuseMutants } from "./abuse.ts";
 import { discoveryMutants } from "./discovery.ts";
-import { membershipMutants } from "./membership.ts";
+import { copyMutants, membershipMutants } from "./membership.ts";
 import type { Mutant } from "./mutant.ts";
 import { namespaceMutants } from "./namespaces.ts";
 import { peersMutants } from "./peers.ts";
@@ -21,6 +21,7 @@ export const allMutants: readonly Mutant[] = [
   ...walMutants,
   ...discoveryMutants,
   ...membershipMutants,
+  ...copyMutants,
   ...namespaceMutants,
   ...peersMutants,
   ...pkiMutants,

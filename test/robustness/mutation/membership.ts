@@ -77,3 +77,21 @@ export const membershipMutants: readonly Mutant[] = [
     broken: "[credential]",
   },
 ];
+
+/** The tests of copies kill these. */
+export const copyMutants: readonly Mutant[] = [
+  {
+    name: "copies/declaration-ignored",
+    description: "A copy replaces its original as soon as that stops responding.",
+    file: handler,
+    line: "const isCopy = request.isCopy || ",
+    broken: "const isCopy = ",
+  },
+  {
+    name: "copies/answers-for-its-original",
+    description: "A member that the leader still reaches at its old address is taken for a copy of itself.",
+    file: "server/member/new-address.ts",
+    line: "const unmark = core.replica.health.markLeaving();",
+    broken: "const unmark = () => {};",
+  },
+];

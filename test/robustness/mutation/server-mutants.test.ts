@@ -76,6 +76,8 @@ const killers: readonly (readonly [mutant: string, file: string, test: string])[
   ...(isLongRun ? ["discovery/consul-index-misses-deletion"] : []).map(
     (name) => [name, "server/tools/discovery/consul-kv", "deleting any number of keys"] as const,
   ),
+  ["copies/declaration-ignored", "server/member/copies", "a copy does not disarm"],
+  ["copies/answers-for-its-original", "server/member/copies", "a member that answers the leader"],
   ...moveMutants.map(({ name }) => [name, "server/pki/new-address", "a member keeps its data"] as const),
   ...(isLongRun ? pkiMutants : []).map(
     ({ name }) => [name, "server/pki/enrollment", "a cluster created with init"] as const,

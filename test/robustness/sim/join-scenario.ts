@@ -318,9 +318,19 @@ export class JoinScenario {
     };
     this.#tokens.add("valid");
     await attempt("a copy of a running member", victim.url, "valid");
-    if (!this.#isSecured) return;
-    await attempt("a member without a credential", urlOf("intruder"));
-    await attempt("a member with a revoked token", urlOf("intruder"), "revoked");
-    await attempt("a member with another's credential", urlOf("intruder"), undefined, victim.rejoinRecord?.credential);
+    // Otherwise the remaining attempts would fail as copies of the victim, whatever else the leader checks.
+    const unmark = victim.member?.core?.replica.health.markLeaving();
+    await attempt("the replacement of a member that is still stopping", victim.url, "valid");
+    if (this.#isSecured) {
+      await attempt("a member without a credential", urlOf("intruder"));
+      await attempt("a member with a revoked token", urlOf("intruder"), "revoked");
+      await attempt(
+        "a member with another's credential",
+        urlOf("intruder"),
+        undefined,
+        victim.rejoinRecord?.credential,
+      );
+    }
+    unmark?.();
   }
 }

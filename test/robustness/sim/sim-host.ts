@@ -194,6 +194,7 @@ export class SimHost {
       send: async (url, request) => {
         const sent = request.kind === "repair" && this.isDiskSmall ? { ...request, freeBytes: 1000 } : request;
         const response = await this.#send(process, url, sent);
+        if ("isCopy" in response) this.#options.fail(`${this.config.name} was mistaken for a copy`);
         if (response.kind === "granted") this.#onGranted();
         return response;
       },

@@ -152,7 +152,7 @@ test("a single member grows to three and heals without commands", async (t) => {
 
   await t.test("a copy of a running member's flags does not replace it", async () => {
     await d.expectWait(
-      /has the same peer URL/,
+      /it is a copy of member/,
       `--join=${a.spec.peerUrl}`,
       `--initial-advertise-peer-urls=${b.spec.peerUrl}`,
     );

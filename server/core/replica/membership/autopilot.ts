@@ -70,7 +70,7 @@ export class Autopilot {
     return transport.connectedMs(id) === undefined ? (this.#unreachableMs.get(id) ?? 0) : 0;
   }
 
-  isConnected(id: bigint): boolean {
+  #isConnected(id: bigint): boolean {
     const { replica, transport } = this.#options;
     return id === replica.memberId || transport.connectedMs(id) !== undefined;
   }
@@ -141,7 +141,7 @@ export class Autopilot {
   async #promote(caughtUp: readonly bigint[]): Promise<void> {
     const { replica, logger } = this.#options;
     const { members, settings } = replica.machine;
-    const isConnected = (id: bigint): boolean => this.isConnected(id);
+    const isConnected = (id: bigint): boolean => this.#isConnected(id);
     for (const { id, name, isLearner } of members.list()) {
       if (!isLearner || settings.get(joinerSetting(id)) === undefined) continue;
       // A member publishes its name once it has applied the log and serves clients.

@@ -52,6 +52,12 @@ type LeaderRequest = JoinRequest | RepairRequest;
 const wait = (reason: string): NewMemberResponse => ({ kind: "wait", reason });
 const rejected = (reason: string): NewMemberResponse => ({ kind: "rejected", reason });
 
+function copyReason(original: Member | undefined): string {
+  const member = original === undefined ? "a member" : `member ${original.id.toString(16)}`;
+  const remedy = "To add it as another member, give it other peer URLs, an empty data directory, --join and a token";
+  return `it is a copy of ${member}, which was running when the copy asked to replace it. ${remedy}`;
+}
+
 export class JoinHandler {
   readonly #options: JoinHandlerOptions;
 
@@ -97,14 +103,38 @@ export class JoinHandler {
   }
 
   async #handleAsLeader(request: LeaderRequest): Promise<NewMemberResponse> {
+    const { replica, verifyToken } = this.#options;
+    const { memberId, peerUrls, credential, token } = request;
+    const mismatch = this.#clusterMismatch(request);
+    if (mismatch !== undefined) return wait(mismatch);
+    const hasNewId = request.kind === "join" && !request.isMoveCheck;
+    const member = replica.machine.members.get(memberId);
+    // An earlier request succeeded. This needs no credential, because any peer may fetch the member list.
+    if (hasNewId && member !== undefined) return this.#joined();
+    // This precedes the other checks, because a copy may pass those later, while its original is restarting.
+    const original = hasNewId ? this.#originalOf(request) : member;
+    const isCopy = request.isCopy || (original !== undefined && (await replica.health.isRunning(original.id)));
+    if (replica.roleState.role !== "leader") return this.#redirect();
+    if (!isCopy) return this.#admit(request);
+    // At other peer URLs, a copy is an additional member if it was given a token or has no rejoin file.
+    const isIntended = credential === undefined || (token !== undefined && verifyToken(token) === undefined);
+    const isAdditional = hasNewId && isIntended && this.#membersAt(peerUrls).length === 0;
+    const response = isAdditional
+      ? await this.#admit({ ...request, credential: undefined })
+      : wait(copyReason(original));
+    return "reason" in response ? { ...response, isCopy } : response;
+  }
+
+  /** Returns the member that a join would replace, or else the one whose rejoin file its sender has. */
+  #originalOf(request: JoinRequest): Member | undefined {
+    return this.#movedMember(request) ?? this.#membersAt(request.peerUrls)[0] ?? this.#credentialHolder(request);
+  }
+
+  async #admit(request: LeaderRequest): Promise<NewMemberResponse> {
     const { replica, autopilot, checkPeerUrls, logger } = this.#options;
     const { members, featureVersion } = replica.machine;
     const { memberId, peerUrls } = request;
-    const mismatch = this.#clusterMismatch(request);
-    if (mismatch !== undefined) return wait(mismatch);
     if (request.kind === "join" && request.isMoveCheck) return this.#checkMove(request);
-    // An earlier request succeeded. This needs no credential, because any peer may fetch the member list.
-    if (request.kind === "join" && members.get(memberId) !== undefined) return this.#joined();
     if (members.wasRemoved(memberId)) return { kind: "id-unavailable" };
     if (featureVersion < requiredFeatureVersions.setting)
       return wait(
@@ -149,17 +179,17 @@ export class JoinHandler {
   }
 
   /** Returns the member whose credential the request has, if that member is registered at other peer URLs. */
-  #movedMember({ credential, peerUrls, token }: LeaderRequest): Member | undefined {
-    const { replica, autopilot, isReachable, verifyToken } = this.#options;
-    const { members, settings } = replica.machine;
-    if (credential === undefined || isReachable === undefined) return undefined;
+  #movedMember(request: LeaderRequest): Member | undefined {
+    const holder = this.#options.isReachable && this.#credentialHolder(request);
+    return holder === undefined || areSameUrls(holder.peerUrls, request.peerUrls) ? undefined : holder;
+  }
+
+  #credentialHolder({ credential }: LeaderRequest): Member | undefined {
+    const { members, settings } = this.#options.replica.machine;
+    if (credential === undefined) return undefined;
     const isHolder = (member: Member): boolean =>
       settings.get(credentialSetting(member.id)) === credentialDigest(credential, member.peerUrls);
-    const holder = members.list().find(isHolder);
-    if (holder === undefined || areSameUrls(holder.peerUrls, peerUrls)) return undefined;
-    // A host that was cloned from a running member, and has a token, is an additional member.
-    const isAdditional = autopilot.isConnected(holder.id) && token !== undefined && verifyToken(token) === undefined;
-    return isAdditional ? undefined : holder;
+    return members.list().find(isHolder);
   }
 
   /** Returns the reason for denying the request, if any. */
@@ -239,14 +269,9 @@ export class JoinHandler {
     const other = atUrls.find(({ id }) => id !== previous?.id);
     if (other !== undefined) return wait(`its new peer URL belongs to member ${other.id.toString(16)}`);
     if (previous !== undefined && !this.#isUnreachable(previous, "replace")) {
-      const [shared, remedy] =
-        atUrls.length > 0
-          ? ["peer URL", "choose other peer URLs"]
-          : ["rejoin file", "use a token and empty directories"];
-      return wait(
-        `member ${previous.id.toString(16)} has the same ${shared} and was reachable recently; it is replaced once ` +
-          `it has stopped. To add another member, ${remedy}`,
-      );
+      const shared = atUrls.length > 0 ? "peer URL" : "rejoin file";
+      const id = previous.id.toString(16);
+      return wait(`member ${id} has the same ${shared} and was reachable recently; it is replaced if it stays down`);
     }
     const reason = await this.#freeLearnerSlot(previous);
     return reason === undefined ? undefined : wait(reason);

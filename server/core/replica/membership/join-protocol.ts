@@ -22,6 +22,8 @@ export interface JoinRequest {
    * this field changes nothing either, because that ID exists.
    */
   readonly isMoveCheck?: boolean;
+  /** Whether the sender has recorded that it is a copy of a member. It then replaces nobody. */
+  readonly isCopy?: boolean;
 }
 
 /** Asks the leader whether the corrupt member `memberId` may set its data aside and join again. Idempotent. */
@@ -50,10 +52,10 @@ export type NewMemberResponse =
   | { readonly kind: "granted" }
   /** The responder is not the leader. */
   | { readonly kind: "redirect"; readonly peerUrls: readonly string[] }
-  /** The same request may succeed later. */
-  | { readonly kind: "wait"; readonly reason: string }
+  /** The same request may succeed later. With `isCopy`, the sender must record that it is a copy of a member. */
+  | { readonly kind: "wait"; readonly reason: string; readonly isCopy?: true }
   /** The sender's credentials or flags are wrong. */
-  | { readonly kind: "rejected"; readonly reason: string }
+  | { readonly kind: "rejected"; readonly reason: string; readonly isCopy?: true }
   /** The member ID was removed, has had another data directory, or is not one of the initial members. */
   | { readonly kind: "id-unavailable" }
   /** The responder knows of no earlier use of the ID in a {@link BootstrapCheck}. */
