@@ -9,7 +9,7 @@ import { MemoryBudget } from "../../lib/memory-budget.ts";
 import { nextTurn } from "../../lib/sleep.ts";
 import type { GrpcStatus } from "../../transport/grpc/grpc-status.ts";
 import type { HttpRequest } from "../../transport/http/http-handler.ts";
-import { discardBody, type HttpHandler, type HttpResponse } from "../../transport/http/http-handler.ts";
+import { ChunkStart, discardBody, type HttpHandler, type HttpResponse } from "../../transport/http/http-handler.ts";
 import { guaranteedConnectionBytes } from "../../transport/limits.ts";
 import { HeldResponse, type HeldResponseOptions } from "../held-response.ts";
 import type { HttpCallers } from "../http-callers.ts";
@@ -113,12 +113,17 @@ async function* toLines(
   first: IteratorResult<Uint8Array, void>,
   responses: AsyncGenerator<Uint8Array, void>,
   { body, caller, encoding }: Call,
-): AsyncGenerator<string> {
+): AsyncGenerator<string | ChunkStart> {
+  let isWithinLine = false;
   try {
     for (let response = first; response.done !== true; response = await responses.next()) {
+      isWithinLine = true;
       yield* toLine(response.value, encoding);
+      isWithinLine = false;
     }
   } catch (error) {
+    // No error can follow half a message, so the transport must abort the response.
+    if (isWithinLine) throw error;
     yield errorLine(clientStatusOf(error, caller.signal));
   } finally {
     body.release();
@@ -152,16 +157,35 @@ function toBody(message: Uint8Array, options: JsonResponseOptions): string | Asy
   return writer.isDone ? firstChunk : inChunks(firstChunk, new HeldResponse(writer, message.length, options), options);
 }
 
-/** Encodes one message of a stream as a line of JSON. */
-async function* toLine(message: Uint8Array, options: JsonResponseOptions): AsyncGenerator<string, void, undefined> {
+/**
+ * Encodes one message of a stream as a line of JSON in one HTTP chunk, because clients such as etcd3gw parse each chunk.
+ * A chunk starts with its size, so a large message is encoded twice, and its JSON is never held as a whole.
+ */
+async function* toLine(message: Uint8Array, options: JsonResponseOptions): AsyncGenerator<string | ChunkStart, void> {
+  const [head, tail] = ['{"result":', "}\n"];
   const writer = new JsonWriter(options.type, message);
-  const firstChunk = `{"result":${writer.next()}`;
+  const json = writer.next();
   if (writer.isDone) {
-    yield `${firstChunk}}\n`;
+    yield head + json + tail;
     return;
   }
-  yield* inChunks(firstChunk, new HeldResponse(writer, message.length, options), options);
-  yield "}\n";
+  // Measuring does not wait for the client, so it must not count as a slow read of a held response.
+  const charge = options.sendQuota?.charge(message.length);
+  let sizeBytes = Buffer.byteLength(head + json + tail);
+  let held: HeldResponse<JsonWriter>;
+  try {
+    while (!writer.isDone) {
+      await nextTurn(options.clock);
+      options.signal.throwIfAborted();
+      sizeBytes += Buffer.byteLength(writer.next());
+    }
+    held = new HeldResponse(new JsonWriter(options.type, message), message.length, options);
+  } finally {
+    charge?.release();
+  }
+  yield new ChunkStart(sizeBytes);
+  yield* inChunks(head, held, options);
+  yield tail;
 }
 
 async function* inChunks(

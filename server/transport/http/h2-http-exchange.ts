@@ -6,6 +6,7 @@ import type { RequestHead } from "../hpack/request-head.ts";
 import type { AbortCause, H2Stream, StreamOwner } from "../http2/h2-stream.ts";
 import { errorCode } from "../http2-constants.ts";
 import {
+  ChunkStart,
   discardResponse,
   type HttpHandler,
   type HttpRequest,
@@ -96,6 +97,7 @@ export class H2HttpExchange implements StreamOwner {
     this.#sendHead(response, undefined);
     for await (const chunk of body) {
       if (this.#isFinished) return;
+      if (chunk instanceof ChunkStart) continue;
       this.#send(typeof chunk === "string" ? Buffer.from(chunk) : chunk);
       if (this.#stream.waitingBytes > 0) {
         await new Promise<void>((resolve) => {

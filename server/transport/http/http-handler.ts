@@ -26,7 +26,19 @@ export interface HttpResponse {
   /** Names must be lowercase. The transport adds `content-length` and `date`. */
   readonly headers?: Readonly<Record<string, string>>;
   /** Strings are sent as UTF-8. An async iterable is streamed with backpressure. It is started even if the client has left. */
-  readonly body?: string | Uint8Array | AsyncIterable<string | Uint8Array>;
+  readonly body?: string | Uint8Array | AsyncIterable<string | Uint8Array | ChunkStart>;
+}
+
+/**
+ * In a streamed body, makes the next `chunkBytes` bytes one HTTP/1.1 chunk, however many parts they come in. Other parts
+ * are one chunk each. HTTP/2 has no chunks.
+ */
+export class ChunkStart {
+  readonly chunkBytes: number;
+
+  constructor(chunkBytes: number) {
+    this.chunkBytes = chunkBytes;
+  }
 }
 
 /** Handles a request. Throwing an {@link HttpError} responds with its status; any other error responds with 500. */

@@ -3,12 +3,20 @@
 
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from "node:http";
 import type { Duplex } from "node:stream";
+import { assert } from "../../lib/assert.ts";
 import type { Clock, Timer } from "../../lib/clock.ts";
 import { nextTurn, sleep } from "../../lib/sleep.ts";
 import type { ConnectionInfo } from "../call-context.ts";
 import { CallAborted } from "../grpc/grpc-status.ts";
 import { streamOverheadBytes, type TransportLimits } from "../limits.ts";
-import { discardResponse, type HttpHandler, type HttpRequest, type HttpResponse, respond } from "./http-handler.ts";
+import {
+  ChunkStart,
+  discardResponse,
+  type HttpHandler,
+  type HttpRequest,
+  type HttpResponse,
+  respond,
+} from "./http-handler.ts";
 
 export interface Http1AdapterOptions {
   readonly handler: HttpHandler;
@@ -178,9 +186,10 @@ export class Http1Adapter {
     response.writeHead(result.status, result.headers);
     // Send the headers now, so that the client knows that the stream has started.
     response.flushHeaders();
-    for await (const chunk of body) {
+    const write = createBodyWriter(response);
+    for await (const part of body) {
       if (response.destroyed) return;
-      if (response.write(chunk)) continue;
+      if (write(part)) continue;
       exchange.blockedSinceMs = this.#options.clock.nowMs();
       await drained(exchange);
       exchange.blockedSinceMs = undefined;
@@ -226,6 +235,28 @@ export class Http1Adapter {
       }
     }
   }
+}
+
+/** Returns a function like `response.write`. Node.js makes a chunk of each write, so a {@link ChunkStart} is framed here. */
+function createBodyWriter(response: ServerResponse): (part: string | Uint8Array | ChunkStart) => boolean {
+  let missingBytes = 0;
+  return (part) => {
+    if (part instanceof ChunkStart) {
+      // HTTP/1.0 has no chunks.
+      if (!response.chunkedEncoding) return true;
+      response.chunkedEncoding = false;
+      missingBytes = part.chunkBytes;
+      return response.write(`${missingBytes.toString(16)}\r\n`);
+    }
+    if (missingBytes === 0) return response.write(part);
+    missingBytes -= Buffer.byteLength(part);
+    assert(missingBytes >= 0, "a chunk is longer than announced");
+    if (missingBytes > 0) return response.write(part);
+    response.write(part);
+    const hasSpace = response.write("\r\n");
+    response.chunkedEncoding = true;
+    return hasSpace;
+  };
 }
 
 function endExchange({ onEnd }: Exchange): void {

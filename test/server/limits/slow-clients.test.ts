@@ -1,7 +1,7 @@
 // One slow client must not stop the others, on a real member with a budget of 256 MiB.
 import assert from "node:assert/strict";
 import { once } from "node:events";
-import { request } from "node:http";
+import { type IncomingMessage, request } from "node:http";
 import type { Socket } from "node:net";
 import { test } from "node:test";
 import { CampaignRequest } from "../../../proto/gen/v3electionpb/v3election.ts";
@@ -122,6 +122,39 @@ test("slow readers of large responses do not stop other clients", linuxOnly, asy
       call.destroy();
     }
   });
+
+  await t.test(
+    "gateway watches that are read slowly give up their memory, and end without a malformed chunk",
+    async () => {
+      await untilFree();
+      await scene.fill("deleted/", 15, 1_000_000);
+      const { key, rangeEnd } = rangeOf("deleted/");
+      const create_request = { key: key.toString("base64"), range_end: rangeEnd.toString("base64"), prev_kv: true };
+      const responses: IncomingMessage[] = [];
+      const errorCodes: unknown[] = [];
+      for (let i = 0; i < 6; i++) {
+        const call = request(`${scene.member.endpoint}/v3/watch`, {
+          method: "POST",
+          headers: { authorization: scene.token },
+        });
+        const [response] = await once(call.end(JSON.stringify({ create_request })), "response");
+        call.on("error", (error: NodeJS.ErrnoException) => errorCodes.push(error.code));
+        responses.push(response.on("error", (error: NodeJS.ErrnoException) => errorCodes.push(error.code)));
+      }
+      const timer = setInterval(() => responses.map((response) => response.read(response.readableLength)), 100);
+      try {
+        await scene.wire.kv.deleteRange({ key, rangeEnd }, scene.call);
+        await waitFor("the messages are charged", async () => (await scene.pool("large_responses")) >= 45_000_000);
+        assert.equal(await scene.list("large/"), 70);
+        for (const response of responses) response.resume();
+        await waitFor("a response is aborted", () => errorCodes.length > 0);
+        assert.deepEqual(new Set(errorCodes), new Set(["ECONNRESET"]));
+      } finally {
+        clearInterval(timer);
+        for (const response of responses) response.destroy();
+      }
+    },
+  );
 
   await t.test("a v2 listing that is not read gives up its memory", async () => {
     await untilFree();

@@ -3,10 +3,12 @@
 The cases are described in ../README.md.
 """
 
+import queue
 import sys
 
 from cases import equal, run
 from etcd3gw.client import Etcd3Client
+from etcd3gw.watch import Watcher
 
 
 class Gateway:
@@ -66,6 +68,18 @@ class Gateway:
             [("PUT", b"gw/watched/a"), ("DELETE", b"gw/watched/a"), ("PUT", b"gw/watched/b")],
         )
 
+    def large_events(self):
+        """etcd3gw parses each HTTP chunk as one message, and its watch ends silently if that fails."""
+        received = queue.Queue()
+        watcher = Watcher(self.client, "gw/large", received.put)
+        for size in (1, 3_000, 49_000, 49_200, 70_000, 1_200_000, 1):
+            self.client.put("gw/large", "v" * size)
+            try:
+                equal(len(received.get(timeout=30)["kv"]["value"]), size)
+            except queue.Empty:
+                raise AssertionError(f"no event for a value of {size} bytes") from None
+        watcher.stop()
+
     def members(self):
         equal(len(self.client.members()), 3)
         assert self.client.status()["version"].startswith("3.")
@@ -78,6 +92,7 @@ run(
         "leases": gateway.leases,
         "lock": gateway.lock,
         "watch": gateway.watch,
+        "watch with large events": gateway.large_events,
         "members": gateway.members,
     }
 )

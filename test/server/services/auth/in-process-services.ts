@@ -28,7 +28,12 @@ import { createServices } from "../../../../server/services/grpc/register.ts";
 import { type LocalCaller, LocalCalls } from "../../../../server/services/local-calls.ts";
 import { QuotaMonitor } from "../../../../server/services/quota/quota-monitor.ts";
 import { MemoryDisk } from "../../../../server/testing/memory-disk.ts";
-import type { HttpHandler, HttpRequest } from "../../../../server/transport/http/http-handler.ts";
+import {
+  ChunkStart,
+  type HttpHandler,
+  type HttpRequest,
+  type HttpResponse,
+} from "../../../../server/transport/http/http-handler.ts";
 import { tempDir } from "../../../support/temp-dir.ts";
 
 const connection = { peer: "127.0.0.1:1", isTls: false, clientCertificate: undefined };
@@ -201,8 +206,8 @@ async function* only<T>(item: T): AsyncGenerator<T> {
   yield item;
 }
 
-async function bootstrapPositionOf(body: string | Uint8Array | AsyncIterable<string | Uint8Array>): Promise<string> {
+async function bootstrapPositionOf(body: NonNullable<HttpResponse["body"]>): Promise<string> {
   if (typeof body === "string" || body instanceof Uint8Array) return Buffer.from(body).toString();
-  for await (const piece of body) return Buffer.from(piece).toString();
+  for await (const piece of body) if (!(piece instanceof ChunkStart)) return Buffer.from(piece).toString();
   return "";
 }
