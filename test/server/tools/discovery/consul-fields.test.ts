@@ -104,6 +104,45 @@ testEachStore("TaggedAddresses and Weights reach clients and DNS", async (store)
   assert.deepEqual([(await read())["TaggedAddresses"], (await read())["Weights"]], [{}, { Passing: 1, Warning: 1 }]);
 });
 
+testEachStore("named ports and the URLs in tagged addresses stand for each other", async (store) => {
+  await using world = await startConsul(store);
+  const registry = new Registry(world.client);
+  const tagged = (urls: Record<string, string>) =>
+    Object.fromEntries(
+      Object.entries(urls).map(([tag, Address]) => [tag, { Address, Port: Number(new URL(Address).port) }]),
+    );
+  for (const [index, [address, ports, urls]] of (
+    [
+      ["10.0.0.7:1", {}, { http: "http://10.0.0.7:1", grpc: "grpc://10.0.0.7:1" }],
+      [
+        "[fd00::7]:1",
+        { http: 2, admin_api: 3 },
+        { http: "http://[fd00::7]:2", grpc: "grpc://[fd00::7]:1", admin_api: "tcp://[fd00::7]:3" },
+      ],
+      ["db:1", { grpc: 2, https: 3 }, { http: "http://db:1", grpc: "grpc://db:2", https: "https://db:3" }],
+    ] as const
+  ).entries()) {
+    const service = `sdk-${index}`;
+    await using _ = await registry.register({ service, address, metadata: { ports } });
+    await waitFor("the instance is listed", async () => (await world.health(service)).length === 1);
+    assert.deepEqual((await world.health(service))[0]!.Service["TaggedAddresses"], tagged(urls));
+  }
+
+  const TaggedAddresses = tagged({
+    grpc: "grpc://10.0.0.7:1",
+    http: "http://10.0.0.7:2?isSecure=false",
+    https: "https://10.0.0.8:3",
+    wan: "tcp://10.0.0.7:4",
+  });
+  const service = { Name: "web", Address: "10.0.0.7", Port: 1, Check: { TTL: "1h", Status: "passing" } };
+  await world.put(register, { ...service, TaggedAddresses });
+  await using web = await registry.resolve("web");
+  assert.deepEqual(Object.fromEntries(web.endpoints[0]!.ports), { grpc: 1, http: 2 });
+  assert.deepEqual((await world.health("web"))[0]!.Service["Meta"], {});
+  await world.put(register, service);
+  await waitFor("the ports are removed", () => web.endpoints[0]?.ports.size === 0);
+});
+
 testEachStore("an HTTP check counts successes and failures, and status 429 is a warning", async (store) => {
   await using world = await startConsul(store);
   // Each probe waits for the test, and the next one shows that its outcome has been counted.

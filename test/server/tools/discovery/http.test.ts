@@ -62,7 +62,10 @@ testEachStore("Consul's endpoints show what is registered", async (store) => {
     Service: "shop/billing",
     Tags: ["v1", "Prod"],
     Address: "10.0.0.1",
-    TaggedAddresses: { grpc: { Address: "10.0.0.1", Port: 9000 } },
+    TaggedAddresses: {
+      http: { Address: "http://10.0.0.1:8080", Port: 8080 },
+      grpc: { Address: "grpc://10.0.0.1:9000", Port: 9000 },
+    },
     Meta: { zone: "eu-1", owner: '{"team":"money"}', build: "7" },
     Port: 8080,
     Weights: { Passing: 1, Warning: 1 },

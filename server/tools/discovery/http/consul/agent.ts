@@ -30,6 +30,7 @@ import {
   parseStatus,
   type ServiceDefinition,
 } from "./service-definition.ts";
+import { portsMetadataOf } from "./tagged-ports.ts";
 
 export interface RegistrationOptions {
   /**
@@ -205,7 +206,7 @@ export class ConsulAgent {
       ...ref,
       ...wait,
       address,
-      metadata: tags.length === 0 ? meta : { ...meta, tags },
+      metadata: { ...meta, ...(tags.length === 0 ? {} : { tags }), ...portsMetadataOf(host, taggedAddresses) },
       ...(meta["zone"] ? { zone: meta["zone"] } : {}),
       ...(weight === undefined ? {} : { weight }),
       checks: [...kept.map((check) => (needsRunOn(check, address) ? place(check, host) : check)), ...definition.checks],

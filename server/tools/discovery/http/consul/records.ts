@@ -7,6 +7,7 @@ import type { RegistryView } from "../../registry-view.ts";
 import { textsOfMetadata } from "../metadata-strings.ts";
 import type { Node } from "./catalog.ts";
 import { fieldOfRevision, lowestIndex } from "./indexes.ts";
+import { taggedAddressesOf } from "./tagged-ports.ts";
 
 interface Indexes {
   readonly CreateIndex: number;
@@ -63,14 +64,13 @@ export function nodeRecord({ name, zone }: Pick<Node, "name" | "zone">, datacent
 
 /** Builds a service as the agent endpoints show it. */
 export function agentServiceRecord(instance: Instance, view: RegistryView) {
-  const { service, host, port, ports, tags, consul } = instance;
+  const { service, host, port, tags, consul } = instance;
   return {
     ID: consulIdOf(instance),
     Service: service,
     Tags: tags,
     Address: host,
-    TaggedAddresses:
-      consul?.taggedAddresses ?? Object.fromEntries([...ports].map(([name, Port]) => [name, { Address: host, Port }])),
+    TaggedAddresses: consul?.taggedAddresses ?? taggedAddressesOf(instance),
     Meta: Object.fromEntries(textsOfMetadata(instance)),
     Port: port ?? 0,
     Weights: { Passing: weightOf(instance, view), Warning: consul?.warningWeight ?? 1 },
