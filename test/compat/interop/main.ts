@@ -8,6 +8,7 @@ import { consulHosts } from "./consul-hosts.ts";
 import { kubernetes } from "./kubernetes.ts";
 import { type Language, languages } from "./languages.ts";
 import { type Launch, type Outcome, outcomeOf, type Run, runCases, tableOf } from "./outcomes.ts";
+import { recovery } from "./recovery.ts";
 import { type User, users } from "./users.ts";
 
 /** A suite that can be selected by name. */
@@ -22,6 +23,7 @@ const subjects: readonly Subject[] = [
   ...languages.map((language) => ({ ...language, run: () => runLanguage(language) })),
   ...users.map((user) => ({ ...user, run: () => runUser(user) })),
   consulHosts,
+  recovery,
   kubernetes,
 ];
 

@@ -6,9 +6,10 @@ import { prepareConsul } from "./consul.ts";
 import { tryConsulGo, trySpringConsul } from "./consul-clients.ts";
 import { tryCoreDns } from "./coredns.ts";
 import { prepareReaders } from "./discovery.ts";
-import { tryGoResolver } from "./go-resolver.ts";
+import { prepareGoResolver } from "./go-resolver.ts";
 import { tryGoZero } from "./go-zero.ts";
 import { tryHaproxy } from "./haproxy.ts";
+import { tryKratos } from "./kratos.ts";
 import { tryMicronaut } from "./micronaut.ts";
 import { tryOutage } from "./outage.ts";
 import { type Outcome, runCases } from "./outcomes.ts";
@@ -48,10 +49,7 @@ const goResolver: User = {
   name: "go-resolver",
   implementation: "etcd's gRPC resolver and endpoint manager for Go",
   missing: () => firstMissing("go"),
-  prepare() {
-    const program = buildGo("go/resolver");
-    return (members) => tryGoResolver(program, members);
-  },
+  prepare: prepareGoResolver,
 };
 
 /** Quorate's recipes contending with Go's. */
@@ -195,6 +193,16 @@ const consulGo: User = {
   },
 };
 
+const kratos: User = {
+  name: "kratos",
+  implementation: "Kratos and the SDK, calling each other through the Consul API",
+  missing: () => firstMissing("go"),
+  prepare() {
+    const program = buildGo("go-frameworks");
+    return (members) => tryKratos(program, members);
+  },
+};
+
 const haproxy: User = {
   name: "haproxy",
   implementation: "HAProxy, with SRV records over UDP",
@@ -241,6 +249,7 @@ export const users: readonly User[] = [
   springConsul,
   micronaut,
   consulGo,
+  kratos,
   haproxy,
   goZero,
   xdsClient("xds-go", "grpc-go", ["go"], prepareXdsGo),

@@ -8,9 +8,9 @@ import { sources } from "../prepare.ts";
 import { waitUntilListening } from "./clients.ts";
 import { type Case, type Fixture, freePort } from "./fixture.ts";
 
-/** Returns the first code block of the page that contains `text`. */
-function blockWith(text: string): string {
-  const page = readFileSync(join(repositoryRoot, "docs/guide/xds.md"), "utf8");
+/** Returns the first code block of a guide page that contains `text`. */
+export function blockWith(text: string, file = "xds.md"): string {
+  const page = readFileSync(join(repositoryRoot, "docs/guide", file), "utf8");
   const block = [...page.matchAll(/^```\w+\n(.*?)^```$/gms)].find(([, code]) => code!.includes(text));
   assert.ok(block !== undefined, `the guide has no example with ${text}`);
   return block[1]!;
