@@ -132,9 +132,9 @@ export const messagesZh = {
   "quorum.moved":
     "成员的地址已变更，而集群没有法定人数来注册新地址。确认其中没有成员的副本后，请用 --moved-members={moves} 重启每个成员，并在 quorate member list 显示新 URL 后移除该参数。数据不会丢失。",
   "member.replace":
-    "仅当 {member} 或其数据已永久丢失时：运行此命令，然后使用空的数据目录和该命令输出的变量启动该成员。",
+    "仅当 {member} 或其数据已永久丢失时：运行此命令，移走旧数据（如有），然后使用该命令输出的变量启动该成员。",
   "member.rejoin":
-    "如果 {member} 只是丢失了数据，用原来的命令启动即可重新加入。仅当这样做失败或其主机已永久丢失时：运行此命令，然后使用空的数据目录和该命令输出的 --join、--token 参数启动一个成员。",
+    "如果 {member} 只是丢失了数据，用原来的命令启动即可重新加入。仅当这样做失败或其主机已永久丢失时：运行此命令，移走旧数据（如有），然后使用该命令输出的 --join、--token 参数启动一个成员。",
   "member.hidden":
     "{member} 正在运行并已连接其他成员，但从本机无法使用其客户端 URL {endpoint}：{reason}。请更正其 --advertise-client-urls 或 --listen-client-urls 并重启，或放通防火墙。",
   "member.unresponsive":
@@ -151,9 +151,9 @@ export const messagesZh = {
   "member.elsewhere":
     "{member} 正在运行，但从本机无法使用它公布的地址 {url}：{reason}。请更正其 --advertise-client-urls 并重启，或放通防火墙。",
   "quorum.lost":
-    "已失去法定人数：可访问的投票成员为 {alive}/{voters}，写入至少需要 {needed} 个。请启动其他成员，数据不会丢失。",
+    "已失去法定人数：可访问的投票成员为 {alive}/{voters}，写入至少需要 {needed} 个。请启动已停止的成员，这不会丢失数据。",
   "quorum.force":
-    "仅当无法访问的成员已永久丢失且不会再启动时：备份 {member}，停止所有成员，然后用 --force-new-cluster 启动 {member} 一次。仅保存在丢失成员上的写入将会丢失。请参阅 docs/operations/recovery.md。",
+    "仅当其他成员已丢失或损坏时：以 {member} 为幸存成员，按 docs/operations/recovery.md 的“Losing the quorum”一节操作，即备份它并用 --force-new-cluster 启动它。它缺少的写入将会丢失。",
   "quorum.unknown": "其他成员可能仍满足法定人数。请用 --endpoints 指定全部 {size} 个成员的客户端 URL 以便确认。",
   "quorum.hidden": "从本机可访问的投票成员：{alive}/{voters}。既然存在领导者，其他成员应在运行，只是本机无法访问。",
   "quorum.bare": "运行中的投票成员：{alive}/{voters}。若再有一个故障，将无法写入。",
@@ -202,14 +202,14 @@ export const messagesZh = {
     "{member} 的磁盘文件共 {sizeBytes}，其中 {freeBytes} 是空闲的。此命令会归还这些空间；执行期间该成员不提供服务。",
   "space.good": "存储空间充足：使用最多的成员占其配额的 {percent}%。",
   "store.corrupt":
-    "{member} 的数据已损坏（CORRUPT 警报），无法写入。请运行此命令，然后使用空的数据目录和该命令输出的变量启动该成员。",
+    "{member} 的数据已损坏（CORRUPT 警报），无法写入。请运行此命令，移走其数据，然后使用该命令输出的变量启动该成员。",
   "store.corruptRejoin":
-    "{member} 的数据已损坏（CORRUPT 警报），无法写入。请运行此命令，然后使用空的数据目录和该命令输出的 --join、--token 参数启动该成员。",
+    "{member} 的数据已损坏（CORRUPT 警报），无法写入。请运行此命令，移走其数据，然后使用该命令输出的 --join、--token 参数启动该成员。",
   "store.repaired":
     "{member} 的数据曾损坏或丢失，集群已于 {time} 开始修复。请检查该机器的磁盘和内存；其日志记录了原因。",
   "store.corruptRemoved": "已移除成员 {member} 的 CORRUPT 警报仍在阻止写入。请解除该警报。",
   "store.diverged":
-    "CORRUPT 警报正在阻止写入，且无法确认多数成员的数据完好。请使用 `quorate snapshot restore` 恢复备份，或使用 --force-new-cluster 启动一个数据完好的成员。",
+    "CORRUPT 警报正在阻止写入，且无法确认多数成员的数据完好。请启动已停止的成员。如果警报仍然存在，请按 docs/operations/recovery.md 的“Losing the quorum”一节操作，从数据完好的成员或备份恢复。其中缺少的写入将会丢失。",
   "schedule.blocked":
     "定时任务 {name} 的一次运行已在 {who} 上持续 {runningSeconds}，阻塞了下一次运行。如果它已挂起，请重启该进程并设置 runTimeout。",
   "schedule.slow":

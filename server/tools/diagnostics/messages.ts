@@ -144,9 +144,9 @@ export const texts = {
   "quorum.moved":
     "Members have new addresses, and the cluster has no quorum to register them. Unless one of them is a copy of a member, restart every member with --moved-members={moves} and remove that flag once quorate member list shows the new URLs. No data is lost.",
   "member.replace":
-    "Only if {member} or its data is lost permanently: run this command, then start the member with an empty data directory and the variables that the command prints.",
+    "Only if {member} or its data is lost permanently: run this command, move any old data aside, and start the member with the variables that the command prints.",
   "member.rejoin":
-    "If {member} has only lost its data, start it with its usual command, and it rejoins. Only if that fails or its host is lost permanently: run this command, then start a member with an empty data directory and the --join and --token flags that the command prints.",
+    "If {member} has only lost its data, start it with its usual command, and it rejoins. Only if that fails or its host is lost permanently: run this command, move any old data aside, and start a member with the --join and --token flags that the command prints.",
   "member.hidden":
     "{member} is running and connected to its peers, but its client URL {endpoint} fails from this host: {reason}. Correct its --advertise-client-urls or --listen-client-urls and restart it, or open the firewall.",
   "member.unresponsive":
@@ -164,9 +164,9 @@ export const texts = {
   "member.elsewhere":
     "{member} is running, but advertises {url}, which fails from this host: {reason}. Correct its --advertise-client-urls and restart it, or open the firewall.",
   "quorum.lost":
-    "Quorum is lost: {alive} of {voters} voting members are reachable, and writes require {needed}. Start the other members; no data is lost.",
+    "Quorum is lost: {alive} of {voters} voting members are reachable, and writes require {needed}. Start the members that are down; that loses no data.",
   "quorum.force":
-    "Only if the unreachable members are lost permanently and will never start again: back up {member}, stop all members, and start {member} once with --force-new-cluster. Writes that only the lost members held are lost. See docs/operations/recovery.md.",
+    'Only if the other members are lost or damaged: follow "Losing the quorum" in docs/operations/recovery.md, with {member} as the survivor. That backs it up and starts it with --force-new-cluster. Writes that it lacks are lost.',
   "quorum.unknown":
     "The other members may still have a quorum. To check, pass the client URLs of all {size} members with --endpoints.",
   "quorum.hidden":
@@ -226,14 +226,14 @@ export const texts = {
     "Defragmenting {member} would reclaim {freeBytes} of {sizeBytes}. On etcd, the member does not serve requests during defragmentation.",
   "space.good": "The largest store uses {percent}% of its quota.",
   "store.corrupt":
-    "The data of {member} is corrupt (alarm CORRUPT), so writes are rejected. Run this command, then start the member with an empty data directory and the variables that the command prints.",
+    "The data of {member} is corrupt (alarm CORRUPT), so writes are rejected. Run this command, move its data aside, and start the member with the variables that the command prints.",
   "store.corruptRejoin":
-    "The data of {member} is corrupt (alarm CORRUPT), so writes are rejected. Run this command, then start the member with an empty data directory and the --join and --token flags that the command prints.",
+    "The data of {member} is corrupt (alarm CORRUPT), so writes are rejected. Run this command, move its data aside, and start the member with the --join and --token flags that the command prints.",
   "store.repaired":
     "The data of {member} was corrupt or lost, and the cluster began to repair it at {time}. Check that machine's disk and memory; its log names the cause.",
   "store.corruptRemoved": "The CORRUPT alarm of the removed member {member} still blocks writes. Disarm it.",
   "store.diverged":
-    "The CORRUPT alarm blocks writes, and no majority of the members is known to be intact. Restore a backup with `quorate snapshot restore`, or start an intact member with --force-new-cluster.",
+    'The CORRUPT alarm blocks writes, and no majority of the members is known to be intact. Start the members that are down. If the alarm stays, follow "Losing the quorum" in docs/operations/recovery.md, which continues from an intact member or a backup. Writes that it lacks are lost.',
   "schedule.blocked":
     "A run of schedule {name} has been in progress on {who} for {runningSeconds} and blocks the next slot. If it hangs, restart that process, set runTimeout, and make the run stop when its signal aborts.",
   "schedule.slow":

@@ -30,7 +30,7 @@ export async function testManagedCluster(): Promise<void> {
   const down = ["member.dead", "member.rejoin", "quorum.bare"] as const;
   await members[1]!.kill();
   rmSync(join(dir, "m2", "data"), { recursive: true });
-  assert.match((await diagnose(down, flags, logs))("member.dead").text, /^m2 .* Start it\./);
+  assert.match((await diagnose(down, flags, logs))("member.dead").text, /^m2 .* Start it if it has stopped\./);
   await cluster.launch(1, joinFlags);
   await diagnose([], flags, logs);
 

@@ -26,7 +26,7 @@ async function replace(cluster: DoctorCluster, finding: Finding): Promise<void> 
   const member = cluster.member(finding.values["member"]);
   if (cluster.isEtcd || finding.code === "store.corruptRejoin") await untilMembersCountAsHealthy();
   const output = await cluster.run(finding);
-  assert.match(finding.text, /with an empty data directory/);
+  assert.match(finding.text, /move (any old|its) data aside/);
   await cluster.kill(member);
   member.volume.wipe();
   if (finding.text.includes("--join")) {
@@ -244,7 +244,7 @@ export const memberScenarios: readonly Scenario[] = [
       const codes = ["member.dead", "member.dead", "quorum.lost", "quorum.force", "leader.none"] as const;
       assert.match(
         (await cluster.diagnose(codes, cluster.flags("root")))("quorum.lost").text,
-        /Start the other members/,
+        /Start the members that are down/,
       );
       for (const member of down) cluster.start(member);
     },

@@ -2,7 +2,7 @@
 // placeholders and avoid members that cannot serve them. The CLI adds the connection flags.
 import { shellQuote } from "../../../lib/shell-quote.ts";
 import type { ClusterReport, MemberReport } from "../cluster-report.ts";
-import { nameOf } from "./check-context.ts";
+import { isRunning, nameOf } from "./check-context.ts";
 
 /** The feature version that added join tokens and `--join`. */
 const joinFeatureVersion = 3;
@@ -70,7 +70,9 @@ export function replacementOf(
   afterRemoval?: string,
 ): Replacement | undefined {
   const others = servingVoters(report, member);
-  if (others.length === 0) return undefined;
+  const remaining = report.members.filter((voter) => voter !== member && !voter.isLearner);
+  const keepsQuorum = remaining.filter((voter) => isRunning(report, voter)).length > remaining.length / 2;
+  if (others.length === 0 || !keepsQuorum) return undefined;
   const canJoin = others.every(({ metrics }) => (metrics?.featureVersions?.current ?? 0) >= joinFeatureVersion);
   const add = `member add ${shellQuote(nameOf(member))} --learner --peer-urls=${shellQuote(member.peerUrls.join(","))}`;
   const steps = [`member remove ${member.id}`, afterRemoval, canJoin ? "token create" : add];

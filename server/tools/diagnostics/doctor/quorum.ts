@@ -41,11 +41,13 @@ function checkWithoutMemberList(report: ClusterReport): readonly Finding[] {
   return deadEndpoints.length < size ? [finding("note", "quorum.unknown", { size })] : suggestForcing(report);
 }
 
-/** Selects the survivor with the most recent data. */
+/** Selects the intact survivor with the most recent data. A learner that has received nothing is at index 0. */
 function suggestForcing(report: ClusterReport): readonly Finding[] {
   if (hasMovedMajority(report)) return [];
+  const corrupt = report.alarms.filter(({ alarm }) => alarm === "CORRUPT").map(({ memberId }) => memberId);
+  const intact = report.members.filter(({ id }) => !corrupt.includes(id));
   const survivors = [
-    ...report.members.map((member) => ({
+    ...intact.map((member) => ({
       name: nameOf(member),
       index: member.status?.raftIndex ?? member.metrics?.committedIndex,
       advice: member.status && snapshotCommand(report, member),
@@ -56,6 +58,6 @@ function suggestForcing(report: ClusterReport): readonly Finding[] {
       advice: undefined,
     })),
   ];
-  const [best] = survivors.filter(({ index }) => index !== undefined).sort((a, b) => b.index! - a.index!);
+  const [best] = survivors.filter(({ index = 0 }) => index > 0).sort((a, b) => b.index! - a.index!);
   return best === undefined ? [] : [finding("note", "quorum.force", { member: best.name }, best.advice)];
 }

@@ -266,6 +266,11 @@ const cases: readonly (readonly [string, PatientChange, readonly string[], strin
     "quorate member remove a2 && quorate alarm disarm && quorate member add m2 --learner --peer-urls=http://10.0.0.2:2380",
   ],
   [
+    "a corrupt member whose removal would lose the quorum",
+    { members: [member(1), member(2), member(3, dead)], report: { alarms: [{ memberId: "a2", alarm: "CORRUPT" }] } },
+    ["member.dead", "store.diverged", "quorum.bare", "member.replace"],
+  ],
+  [
     "a corrupt member that is the client's endpoint",
     { report: { alarms: [{ memberId: "a1", alarm: "CORRUPT" }] } },
     ["store.corrupt"],
