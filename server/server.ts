@@ -4,6 +4,7 @@ import { randomInt } from "node:crypto";
 import { Snapshots } from "./backup/snapshots.ts";
 import { defragmentAtStart } from "./bootstrap/defragmentation.ts";
 import { passForceFence } from "./bootstrap/force-fence.ts";
+import { withForceChecks } from "./bootstrap/force-new-cluster.ts";
 import { ignoredBootstrapFlags } from "./bootstrap/ignored-bootstrap-flags.ts";
 import { discardUnfinishedRestore, RestoreRequired, restoreInitialSnapshot } from "./bootstrap/initial-snapshot.ts";
 import { beginHistory, publish } from "./bootstrap/publish.ts";
@@ -23,7 +24,7 @@ import {
   type InitialPeer,
   loadIdentity,
   recordFeatureVersion,
-  replacementAdvice,
+  recoveryAdvice,
   StartError,
 } from "./datadir/identity.ts";
 import { resumeSetAside } from "./datadir/set-aside.ts";
@@ -214,7 +215,7 @@ export async function startMemberOn(env: Env, config: MemberConfig, options: Sta
     if (wasRemoved) return;
     wasRemoved = true;
     if (isStarted) options.onRemoved?.();
-    else failed.reject(new StartError(`${removedText}. To add it again, ${replacementAdvice}.`));
+    else failed.reject(new StartError(`${removedText}. ${recoveryAdvice}`));
   };
   options.signal?.addEventListener("abort", () => failed.reject(options.signal?.reason), { once: true });
   const logLevel = new MutableLogLevel("info");
@@ -270,15 +271,14 @@ async function buildInDirs(
 ): Promise<OpenMember> {
   const { env, config, logger, parts } = context;
   const { clock, disk } = env;
-  await resumeSetAside({ disk, ...dirs });
-  const credentials = await identify(context, dirs);
-  const hasCrashed = await checkAfterCrashes(context, dirs);
-  const storage = await openStorage(context, dirs);
   const removal = new AbortController();
-  const core = await openCore(context, credentials, storage, () => {
-    removal.abort();
-    onRemoved();
-  });
+  const force = { disk, dir: dirs.dir, hasFlag: config.forceNewCluster, checkStore: () => env.checkStore?.(dirs.dir) };
+  const { credentials, hasCrashed, storage, core } = await withForceChecks(force, () =>
+    openMember(context, dirs, () => {
+      removal.abort();
+      onRemoved();
+    }),
+  );
   const fence = await prepareData(context, storage, core);
   if (fence === undefined) await checkClusterRecord(context, credentials.identity);
   const opened: OpenedMember = { credentials, storage, core };
@@ -317,6 +317,16 @@ async function buildInDirs(
   parts.add(() => void replica.health.markLeaving());
   const close = () => parts.close();
   return { memberId, clusterId, ...urls, joinToken, replica, close, [Symbol.asyncDispose]: close };
+}
+
+/** Repairs, creates or joins what is missing, and opens the data. */
+async function openMember(context: MemberContext, dirs: MemberDirs, onRemoved: () => void) {
+  await resumeSetAside({ disk: context.env.disk, ...dirs });
+  const credentials = await identify(context, dirs);
+  const hasCrashed = await checkAfterCrashes(context, dirs);
+  const storage = await openStorage(context, dirs);
+  const core = await openCore(context, credentials, storage, onRemoved);
+  return { credentials, hasCrashed, storage, core };
 }
 
 const servesClientTls = ({ listenClientUrls, listenClientHttpUrls }: MemberConfig): boolean =>
@@ -546,7 +556,7 @@ async function prepareData(
   const restoreLogger = logger.child("bootstrap/restore");
   const fence = await openRestoreFence({ disk, dir: dirs.dir, clock, logger: restoreLogger, onOpened });
   if (config.initialSnapshot !== undefined && fence === undefined) {
-    const advice = "To restore it, empty the data directories of all members. After a restore, remove the flag.";
+    const advice = "To restore it, move the data of all members aside. After a restore, remove the flag.";
     restoreLogger.log("warn", "--initial-snapshot is not restored, because the cluster has data", { advice });
   }
   return fence;
@@ -871,8 +881,8 @@ async function runInitialCorruptionCheck(replica: Replica): Promise<void> {
   const { differing, revision } = await replica.maintenance.checks.examine();
   if (!differing.includes(replica.memberId) && !differing.includes(0n)) return;
   throw new StartError(
-    `initial corruption check failed: this member's data differs from its peers' at revision ${revision}. To replace it, ` +
-      `${replacementAdvice}. To start it as it is, disable the InitialCorruptCheck feature gate.`,
+    `initial corruption check failed: this member's data differs from its peers' at revision ${revision}. ` +
+      `${recoveryAdvice} To start it as it is, disable the InitialCorruptCheck feature gate.`,
   );
 }
 

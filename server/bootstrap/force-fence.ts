@@ -70,7 +70,10 @@ async function takeOver(replica: Replica, options: ForceFenceOptions): Promise<v
   // The TTL of an interrupted start can lengthen the wait, but not shorten it.
   const ttlMs = maxSessionTtlMs ?? (longest?.ttlSeconds ?? sessionTtlSeconds) * 1000;
   await waitForOldSessions(waitMsFor(ttlMs), options, closing.signal);
-  const { mvcc } = replica.machine;
+  const { mvcc, alarms } = replica.machine;
+  // The forced start has verified this member's store, and has removed every member that it could differ from.
+  for (const alarm of alarms.list().filter(({ type }) => type === "corrupt"))
+    await proposeWithRetries(replica, { kind: "alarm", alarm, isRaised: false }, options);
   const previous = mvcc.currentRevision;
   const revision = previous + chooseBump(previous, options);
   const lockLeaseIds = longLocks.map(({ id }) => id);

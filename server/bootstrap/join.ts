@@ -12,7 +12,13 @@ import { areSameUrls } from "../core/replica/membership/peer-urls.ts";
 import type { Member } from "../core/state/cluster/member-codec.ts";
 import { memberIdOf } from "../core/state/cluster/member-id.ts";
 import { acceptedFeatureVersions } from "../core/state/feature-version.ts";
-import { type JoinedCluster, otherPeerUrls, StartError } from "../datadir/identity.ts";
+import {
+  type JoinedCluster,
+  lostQuorumAdvice,
+  otherPeerUrls,
+  recoveryAdvice,
+  StartError,
+} from "../datadir/identity.ts";
 import { describeSetAside } from "../datadir/set-aside.ts";
 import { readCheckedJson, writeCheckedJson } from "../lib/checked-json.ts";
 import type { Clock } from "../lib/clock.ts";
@@ -93,7 +99,7 @@ export async function joinIfNeeded(options: JoinOptions): Promise<JoinedCluster 
   if (initialClusterState === "existing" && !isRestoring && (await wasAddedManually(options, record))) return undefined;
   if (hasDirectoryId(disk, dir)) {
     throw new StartError(
-      `failed to join the cluster: ${config.dataDir} has data but no identity.json; restore that file, or empty the directory`,
+      `failed to join the cluster: ${config.dataDir} has data but no identity.json. ${recoveryAdvice}`,
     );
   }
   const isListed = initialCluster.length > 1 && initialCluster.some((member) => member.name === name);
@@ -129,10 +135,18 @@ async function wasAddedManually({ config, fetchMembers }: JoinOptions, record?: 
   return own !== undefined && own.name === "" && own.id.toString(16) !== record?.memberId;
 }
 
-const adviceFor = ({ clusterId, remedy }: FormerCluster): string =>
-  `This member has no data, and waits to rejoin its former cluster ${clusterId}. ` +
-  "To join a different cluster, restart it with --join and a --token from `quorate token create`. " +
-  `To start as a new member instead, ${remedy}, then restart it.`;
+/** Returns undefined for a member that has never belonged to a cluster. */
+function adviceFor({ disk, dir }: JoinerOptions, record: FormerCluster | undefined): string | undefined {
+  const withoutQuorum = `If a majority of the members is lost or damaged, ${lostQuorumAdvice}.`;
+  const setAside = describeSetAside(disk, dir);
+  if (setAside !== undefined) return `${setAside} ${withoutQuorum}`;
+  if (record === undefined) return undefined;
+  return (
+    `This member has no data, and waits to rejoin its former cluster ${record.clusterId}. ${withoutQuorum} ` +
+    "To join a different cluster, restart it with --join and a --token from `quorate token create`. " +
+    `To start as a new member instead, ${record.remedy}, then restart it.`
+  );
+}
 
 interface Confirmations {
   /** The initial members that have not confirmed that the ID is unused. */
@@ -276,7 +290,7 @@ export class Joiner {
     reason: string,
     delayMs = retryMs,
     message = "waiting to join the cluster",
-    advice = describeSetAside(this.#options.disk, this.#options.dir) ?? (this.#record && adviceFor(this.#record)),
+    advice = adviceFor(this.#options, this.#record),
   ): Promise<void> {
     const { clock, logger, signal, onWait } = this.#options;
     await onWait(reason);

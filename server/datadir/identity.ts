@@ -45,15 +45,14 @@ export class StartError extends Error {
   override readonly name = "StartError";
 }
 
-/** How to replace a member whose data is unusable, as a clause for error messages. */
-export const replacementAdvice =
-  "empty its --data-dir and --wal-dir, and start it with --join and the peer URL of a running member (and with " +
-  "--token, if the cluster uses auth or TLS)";
+/** The only procedure that may lose writes. It says which, and chooses among the survivors and the backup. */
+export const lostQuorumAdvice = 'follow "Losing the quorum" in docs/operations/recovery.md';
 
-/** What to do about unusable data if the member cannot repair itself. */
+/** What to do about unusable data if the member cannot repair itself. That data may be the last copy. */
 export const recoveryAdvice =
-  `To replace this member yourself, ${replacementAdvice}. If a majority of the members is corrupt or lost, restore a ` +
-  "backup, or start the most recent intact member with --force-new-cluster.";
+  "If the other members have a quorum, replace this one: move the files in its --data-dir and --wal-dir to another " +
+  "directory, and start it with --join and the peer URL of a running member (with auth or TLS, also with a --token " +
+  `from \`quorate token create\`, and without \`init\`). Otherwise ${lostQuorumAdvice}.`;
 
 /** A file that the member has written is missing. The member can be repaired; see bootstrap/repair.ts. */
 export class MissingDataError extends StartError {
@@ -214,8 +213,8 @@ export function dataDirMismatchError({ memberId }: Identity, config: MemberConfi
   const id = memberId.toString(16);
   return new StartError(
     `member ${id} has already been bootstrapped with another data directory (${cause.message}). It cannot vote ` +
-      "without the entries that it acknowledged. Restore that directory, or replace the member: " +
-      `${replacementAdvice}. To do it manually: ` +
+      "without the entries that it acknowledged. If that directory is elsewhere, set --data-dir to it. " +
+      `${recoveryAdvice} To replace it manually: ` +
       `\`quorate member remove ${id}\`, ` +
       `\`quorate member add ${config.name} --peer-urls=${config.initialAdvertisePeerUrls.join()}\`, empty ` +
       `${config.dataDir} and start with --initial-cluster-state existing. ` +

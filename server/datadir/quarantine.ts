@@ -3,7 +3,7 @@
 import { join } from "node:path";
 import { readCheckedJson, writeCheckedJson } from "../lib/checked-json.ts";
 import type { Disk } from "../lib/disk.ts";
-import { recoveryAdvice, replacementAdvice, StartError } from "./identity.ts";
+import { lostQuorumAdvice, recoveryAdvice, StartError } from "./identity.ts";
 
 const fileName = "quarantine.json";
 
@@ -61,7 +61,7 @@ function readQuarantine(disk: Disk, dir: string): QuarantineFile {
     return contentOf({ cause, isUsable: false });
   } catch (cause) {
     return {
-      message: `failed to read the reason: ${(cause as Error).message}. To replace this member, ${replacementAdvice}.`,
+      message: `failed to read the reason: ${(cause as Error).message}. ${recoveryAdvice}`,
     };
   }
 }
@@ -86,8 +86,8 @@ export function withQuarantine(
   return (cause) => {
     if (!(cause instanceof SupersededError)) return onFailed(cause);
     const message =
-      `${cause.message}. To add this member to the new cluster, ${replacementAdvice}. To keep its data ` +
-      "instead, stop the new cluster and start this member with --force-new-cluster.";
+      `${cause.message}. ${recoveryAdvice} To keep this member's data instead of the new cluster's, ` +
+      `${lostQuorumAdvice} with it.`;
     writeQuarantine(disk, dir, { message }).then(
       () => onFailed(new StartError(message, { cause })),
       (error: Error) => {

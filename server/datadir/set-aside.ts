@@ -38,14 +38,22 @@ function rootsOf({ dir, walDir }: DataDirs): (readonly [root: string, name: stri
   return [[dir, setAsideName], ...(walDir === undefined ? [] : [[walDir, walSetAsideName] as const])];
 }
 
-/** Returns advice for an operator whose cluster is lost, if data has been set aside. */
+/** Returns a sentence that names the data that has been set aside, if there is any. */
 export function describeSetAside(disk: Disk, dir: string): string | undefined {
   if (!disk.list(dir).includes(setAsideName)) return undefined;
-  return (
-    `This member's former data is in ${join(dir, setAsideName)}, and in ${walSetAsideName} of a --wal-dir. If the ` +
-    "other members are lost, stop this one, move those files back and start it with --force-new-cluster."
-  );
+  return `This member's former data is in ${join(dir, setAsideName)}, and in ${walSetAsideName} of a --wal-dir.`;
 }
+
+/** Starts from empty directories, because the member may have created files of the same names since. */
+export const copyBackAdvice =
+  `move the files in its --data-dir and --wal-dir to another directory, copy member/${setAsideName} from there to ` +
+  `member in --data-dir and the files in ${walSetAsideName} to --wal-dir`;
+
+const markerIn = (disk: Disk, dir: string): string | undefined =>
+  disk.list(dir).find((name) => name === markerName || name === discardMarkerName);
+
+/** Whether {@link resumeSetAside} would move or delete data. */
+export const isSettingAside = (disk: Disk, dir: string): boolean => markerIn(disk, dir) !== undefined;
 
 /** Call it only with the leader's grant, which makes any data that was set aside earlier obsolete. It is safe against a crash. */
 export async function setAside(dirs: DataDirs): Promise<void> {
@@ -69,7 +77,7 @@ export async function requestSetAside(dirs: DataDirs, isLearner = false): Promis
 /** Completes an interrupted {@link setAside}, if there is one. Call it before anything else reads the directories. */
 export async function resumeSetAside(dirs: DataDirs): Promise<void> {
   const { disk, dir, walDir } = dirs;
-  const marker = disk.list(dir).find((name) => name === markerName || name === discardMarkerName);
+  const marker = markerIn(disk, dir);
   if (marker === undefined) return;
   const containsWal = (name: string): boolean => `${walDir}${sep}`.startsWith(resolve(dir, name) + sep);
   const isData = (name: string): boolean =>

@@ -85,7 +85,7 @@ export function checkWalDir(disk: Disk, dir: string, walDir: string, directories
   if (owner === undefined && isInDataDir) throw new MissingDataError(`${join(walDir, markName)} is missing`);
   throw new StartError(
     `the WAL in ${walDir} does not belong to the data directory ${dir}. Set --wal-dir to this member's WAL, or ` +
-      "to an empty directory if this is its first start.",
+      "to an empty directory if the data directory is new or was wiped.",
   );
 }
 

@@ -254,11 +254,13 @@ async function openData(options: MemberCoreOptions, replica: () => Replica) {
       wal,
       machine,
       confState,
+      isInstallingSnapshot: unfinished !== undefined,
       directories,
       historyId: options.randomId(),
       maxSessionTtlMs: options.maxSessionTtlMs,
       isFromFile: !options.forceNewCluster,
       fetchMembers,
+      clock,
       logger,
     };
     if (await forceNewCluster(force)) await liftQuarantine(disk, dir);

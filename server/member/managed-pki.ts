@@ -9,7 +9,7 @@ import {
   type Identity,
   type InitialPeer,
   loadIdentity,
-  replacementAdvice,
+  recoveryAdvice,
   StartError,
 } from "../datadir/identity.ts";
 import { readDamage } from "../datadir/quarantine.ts";
@@ -48,7 +48,7 @@ export async function openManagedPki(context: MemberContext, memberDir: string):
       const file = rejoinFileOf(env, config);
       return (file && readRejoinFile(file)) ?? findRejoinRecord(env.disk, memberDir, undefined);
     },
-    replacementAdvice,
+    recoveryAdvice,
     clock: env.clock,
     logger: logger.child("pki/managed-pki"),
     metrics,

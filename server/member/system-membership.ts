@@ -142,7 +142,7 @@ export async function joinOverNetwork(
   return joined;
 }
 
-/** See {@link repairIfNeeded}. An operator who forces a new cluster has chosen this member's data, whatever its state. */
+/** See {@link repairIfNeeded}. An operator who forces a new cluster has chosen this member's data, so it stays in place. */
 export async function repairOverNetwork(
   context: MemberContext,
   { dir, walDir }: MemberDirs,
@@ -199,7 +199,7 @@ export async function checkNoOtherCluster(
   if (url === undefined) return;
   throw new StartError(
     `failed to start the member: ${url} is in --initial-cluster, but belongs to another cluster than the data in ` +
-      `${config.dataDir}. Empty the data directories of the cluster that was replaced; its members then join the other`,
+      `${config.dataDir}. Move the data of the cluster that was replaced aside; its members then join the other`,
   );
 }
 

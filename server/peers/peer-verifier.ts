@@ -192,7 +192,7 @@ export class PeerVerifier {
       logger.log("error", "rejected a peer whose history has diverged from this member's", {
         member: memberId.toString(16),
         advice:
-          "Keep one of the two histories. Stop the members of the other, empty their data directories and start them with --join.",
+          "Keep one of the two histories. Stop the members of the other, move their data aside and start them with --join. Writes that only they have are lost.",
       });
     }
     this.#divergedPeers.set(memberId, clock.nowMs());

@@ -72,7 +72,7 @@ export interface ManagedPkiOptions {
   /** Returns the IDs in the rejoin file, in hexadecimal, or undefined if there is none. Throws if it is unreadable. */
   readonly readRejoinRecord: () => { readonly clusterId: string; readonly memberId: string } | undefined;
   /** How to add a removed member again, as a clause for error messages. */
-  readonly replacementAdvice: string;
+  readonly recoveryAdvice: string;
   readonly clock: Clock;
   readonly logger: Logger;
   readonly metrics: Pick<PrometheusMetrics, "beforeScrape" | "counter" | "gauge">;
@@ -154,7 +154,7 @@ export class ManagedPki {
   }
 
   #obtainCertificates(hasData: boolean, createsCas: boolean): Promise<void> {
-    const { settings, clock, replacementAdvice } = this.#options;
+    const { settings, clock, recoveryAdvice } = this.#options;
     const dir = this.#dir;
     const token = parseJoinToken(this.#options.join?.token ?? "");
     return this.#explained(async () => {
@@ -162,8 +162,7 @@ export class ManagedPki {
         // This member was removed and has deleted the CA keys. A token in its flags must not fetch them again.
         if (hasData && !dir.canSign) {
           throw new Error(
-            "this member was permanently removed from its cluster and has deleted the CA keys. " +
-              `To add it again, ${replacementAdvice}`,
+            `this member was permanently removed from its cluster and has deleted the CA keys. ${recoveryAdvice}`,
           );
         }
         await endRetirement(dir.path);

@@ -7,7 +7,7 @@ import { CorruptRecordError } from "../../core/state/errors.ts";
 import { StorageError } from "../../core/storage/backend.ts";
 import { WalError } from "../../core/wal/wal-error.ts";
 import { DataDirLockedError } from "../../datadir/dir-lock.ts";
-import { replacementAdvice, StartError } from "../../datadir/identity.ts";
+import { recoveryAdvice, StartError } from "../../datadir/identity.ts";
 import { InvariantError } from "../../lib/assert.ts";
 
 export interface StartFailure {
@@ -18,9 +18,7 @@ export interface StartFailure {
   readonly isExpected?: true;
 }
 
-const restore =
-  "No data was modified or truncated. If the other members have a quorum, remove this one and add it again. Otherwise " +
-  "move the data directory aside, and restore a backup with `quorate snapshot restore`.";
+const corruptionAdvice = `No data was modified or truncated. ${recoveryAdvice}`;
 
 /** Describes any error thrown while starting or running a member. */
 export function explainFailure(error: unknown, config: MemberConfig): StartFailure {
@@ -30,14 +28,13 @@ export function explainFailure(error: unknown, config: MemberConfig): StartFailu
     return { message, advice: "Stop that process, or choose another --data-dir.", isExpected: true };
   }
   if (error instanceof StartError) return { message, advice: adviceForSystem(error.cause, config), isExpected: true };
-  if (error instanceof CorruptStoreError)
-    return { message, advice: `To replace it, ${replacementAdvice}.`, isExpected: true };
+  if (error instanceof CorruptStoreError) return { message, advice: recoveryAdvice, isExpected: true };
   if (error instanceof CorruptRecordError)
-    return { message: `the data in ${dataDir} is corrupt: ${message}`, advice: restore };
+    return { message: `the data in ${dataDir} is corrupt: ${message}`, advice: corruptionAdvice };
   if (error instanceof WalError || error instanceof StorageError) {
     const what = error instanceof WalError ? "WAL" : "store";
     if (error.code === "corrupt")
-      return { message: `the ${what} in ${dataDir} is corrupt: ${message}`, advice: restore };
+      return { message: `the ${what} in ${dataDir} is corrupt: ${message}`, advice: corruptionAdvice };
     if (error.code === "locked") {
       return { message, advice: "Stop the process that holds the lock, or choose another --data-dir." };
     }

@@ -308,7 +308,7 @@ test("a corrupt WAL prevents startup", async (t) => {
   flipBit(path, readFileSync(path).indexOf("k25"));
   const { msg, advice } = await expectStartupFailure(member.flags);
   assert.match(msg, /the WAL in .* is corrupt/);
-  assert.match(String(advice), /backup/);
+  assert.match(String(advice), /If the other members have a quorum, replace.*Losing the quorum/);
 });
 
 function flipBit(path: string, at: number): void {

@@ -34,6 +34,27 @@ export const forceMutants: readonly Mutant[] = [
     line: "previous + chooseBump(previous, options)",
     broken: "previous",
   },
+  {
+    name: "restore/forced-unverified",
+    description: "A member with a bad row supersedes its cluster, although no member can then join it.",
+    file: "server/bootstrap/force-new-cluster.ts",
+    line: "!steps.next().done",
+    broken: "false",
+  },
+  {
+    name: "restore/forced-without-data",
+    description: "A learner that has not received its own addition is forced.",
+    file: "server/bootstrap/force-new-cluster.ts",
+    line: "!isAdded && machine.members.get(id) === undefined",
+    broken: "false",
+  },
+  {
+    name: "restore/forced-changes-lineage",
+    description: "A member that is forced before its first flush begins a lineage that its clients reject.",
+    file: "server/bootstrap/force-new-cluster.ts",
+    line: "lineageOf(historyIdOf(options))",
+    broken: "lineageOf(options.machine.historyId)",
+  },
 ];
 
 /** Mutants of the guards for members that have lost all their volumes. test/server/pki/shared-cas.test.ts kills them. */

@@ -71,6 +71,9 @@ const killers: readonly (readonly [mutant: string, file: string, test: string])[
   ["restore/backups-ignored", "server/pki/shared-cas", "backups of an earlier cluster prevent an empty one"],
   ["restore/forced-serves-at-once", "server/backup/force-fence", "a lock from a lost write"],
   ["restore/forced-reuses-revisions", "server/backup/force-fence", "a lock from a lost write"],
+  ["restore/forced-unverified", "server/backup/force-fence", "a store with a bad row"],
+  ["restore/forced-without-data", "server/backup/force-fence", "data that does not list the member"],
+  ["restore/forced-changes-lineage", "server/backup/force-fence", "the lineage continues"],
   ...renewalMutants.map(({ name }) => [name, "server/pki/applications", "a member renews only a current"] as const),
   // Each of these runs a cluster.
   ...(isLongRun ? ["discovery/consul-index-misses-deletion"] : []).map(

@@ -1,11 +1,16 @@
 // `--force-new-cluster` on data that lacks acknowledged writes, here an old copy of a single member's directory.
 import assert from "node:assert/strict";
-import { writeFileSync } from "node:fs";
+import { existsSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { Mutex, openSession } from "../../../recipes/everything.ts";
 import { type Client, connect } from "../../../sdk/index.ts";
 import { resolveConfig } from "../../../server/cli/serve/resolve-config.ts";
+import { lineageOf } from "../../../server/core/state/cluster/lineage.ts";
+import { currentGeneration } from "../../../server/core/storage/generations.ts";
+import { LmdbStore } from "../../../server/core/storage/lmdb-store.ts";
+import { readCheckedJson, writeCheckedJson } from "../../../server/lib/checked-json.ts";
+import { noMetrics } from "../../../server/lib/metrics/metrics.ts";
 import { systemEnv } from "../../../server/member/system-env.ts";
 import { startMemberOn } from "../../../server/server.ts";
 import { SkippingClock } from "../../support/local-cluster.ts";
@@ -81,7 +86,7 @@ test("a lock from a lost write gets no second holder, and its token is not reuse
   assert(lock.token > lost.token, "the fencing token was reused");
 });
 
-test("sessions and history end, also during an alarm, and other leases are kept", async (t) => {
+test("sessions and history end, the CORRUPT alarm is disarmed, and other leases are kept", async (t) => {
   const dataDir = tempDir(t);
   {
     await using old = await start(dataDir);
@@ -94,7 +99,8 @@ test("sessions and history end, also during an alarm, and other leases are kept"
     await old.replica.proposeInternal({ kind: "alarm", alarm: { memberId: 0n, type: "corrupt" }, isRaised: true });
   }
   await using forced = await start(dataDir, [force, noWait]);
-  const { leases, mvcc } = forced.replica.machine;
+  const { alarms, leases, mvcc } = forced.replica.machine;
+  assert.deepEqual(alarms.list(), []);
   assert.equal(leases.size, 1);
   assert.equal(mvcc.current("60s"), undefined);
   assert.notEqual(mvcc.current("10m"), undefined);
@@ -128,4 +134,56 @@ test("the revision rises even if it is ahead of the clock", async (t) => {
   const clock = new SkippingClock();
   clock.skipWall(Date.UTC(2019) - Date.now());
   assert.equal(await revisionAfter(dataDir, [force, noWait], { clock }), original + 1_000_000_000);
+});
+
+test("the lineage continues even if the store has never been flushed", async (t) => {
+  const dataDir = tempDir(t);
+  await using old = await start(dataDir);
+  const { historyId } = old.replica.machine;
+  await old.close();
+  const dir = join(dataDir, "member", "store");
+  rmSync(dir, { recursive: true });
+  await new LmdbStore({ dir, clock: systemEnv.clock, metrics: noMetrics }).close();
+  await using forced = await start(dataDir, [force, noWait]);
+  assert.equal(lineageOf(forced.replica.machine.historyId), lineageOf(historyId));
+});
+
+/** A member that accepts unfit data may never serve, so the start is stopped as soon as it has been forced. */
+async function assertRejected(dataDir: string, reason: RegExp): Promise<void> {
+  const [logger, stop] = [createMemoryLogger(), new AbortController()];
+  const file = join(dataDir, "member", "force-new-cluster");
+  writeFileSync(file, "");
+  let outcome: string | undefined;
+  const starting = revisionAfter(dataDir, [noWait], { logger, signal: stop.signal }).then(
+    () => (outcome = "the member serves"),
+    (error: Error) => (outcome = error.message),
+  );
+  const isForced = (): boolean => logger.lines.some(({ message }) => message.startsWith("forced a new"));
+  await waitFor("the member has decided", () => outcome !== undefined || isForced()).finally(() => stop.abort());
+  await starting;
+  assert(!isForced(), "the member was forced");
+  assert.match(outcome!, reason);
+  assert(!existsSync(file), "the file would keep the next start from a repair");
+}
+
+test("a store with a bad row is rejected", async (t) => {
+  const dataDir = tempDir(t);
+  {
+    await using old = await start(dataDir);
+    await using client = await connect({ endpoints: old.clientUrls });
+    await client.kv.put("key", "intact value");
+  }
+  const path = join(currentGeneration(join(dataDir, "member", "store")), "data.mdb");
+  writeFileSync(path, readFileSync(path, "latin1").replaceAll("intact value", "broken value"), "latin1");
+  await assertRejected(dataDir, /^failed to force a new cluster: .*corrupt.*No data was changed/);
+});
+
+test("data that does not list the member is rejected, and data that was set aside is named", async (t) => {
+  const dataDir = tempDir(t);
+  await revisionAfter(dataDir);
+  const [{ disk }, dir] = [systemEnv, join(dataDir, "member")];
+  const path = join(dir, "identity.json");
+  await writeCheckedJson(disk, dir, path, { ...(readCheckedJson(disk, path) as object), memberId: "1" });
+  disk.makeDir(join(dir, "previous"));
+  await assertRejected(dataDir, /has not received the cluster's data.*copy member\/previous/);
 });

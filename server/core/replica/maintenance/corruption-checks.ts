@@ -268,9 +268,7 @@ export class CorruptionChecks {
       "data corruption detected: member hashes differ; writes are rejected until the CORRUPT alarm is disarmed",
       {
         ...facts,
-        advice:
-          "stop the corrupt member, empty its --data-dir and --wal-dir, and start it with --join (and with --token, " +
-          "if the cluster uses auth or TLS); then disarm the alarm",
+        advice: "Run `quorate doctor` before you stop a member: the others may need it for a quorum.",
       },
     );
     for (const id of running) await raiseAlarm(id);
