@@ -71,7 +71,7 @@ export interface ManagedPkiOptions {
   readonly formerPeersWaitMs: number | undefined;
   /** Returns the IDs in the rejoin file, in hexadecimal, or undefined if there is none. Throws if it is unreadable. */
   readonly readRejoinRecord: () => { readonly clusterId: string; readonly memberId: string } | undefined;
-  /** How to add a removed member again, as a clause for error messages. */
+  /** How to add a removed member again, for error messages. */
   readonly recoveryAdvice: string;
   readonly clock: Clock;
   readonly logger: Logger;
