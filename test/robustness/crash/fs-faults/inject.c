@@ -5,6 +5,7 @@
 //   FAULT_TRACE       file that receives a line per call, such as "fsync /member/store/gen-#" (numbers become #)
 //   FAULT_CALL        the line of the call to fail
 //   FAULT_OCCURRENCE  which occurrence of that line, from 1
+//   FAULT_WHILE       if set, every occurrence fails while this file exists
 //   FAULT_ERRNO       the error to return; 0 sends SIGKILL instead
 #define _GNU_SOURCE
 #include <ctype.h>
@@ -17,7 +18,7 @@
 #include <string.h>
 #include <unistd.h>
 
-static const char *dir, *target;
+static const char *dir, *target, *switch_file;
 static FILE *trace;
 static int remaining, error;
 
@@ -26,6 +27,7 @@ __attribute__((constructor)) static void configure(void) {
   setlinebuf(trace);
   target = getenv("FAULT_CALL");
   remaining = atoi(getenv("FAULT_OCCURRENCE"));
+  switch_file = getenv("FAULT_WHILE");
   error = atoi(getenv("FAULT_ERRNO"));
   dir = getenv("FAULT_DIR");
 }
@@ -40,7 +42,8 @@ static int path_fails(const char *call, const char *path) {
   }
   *end = 0;
   fprintf(trace, "%s\n", line);
-  if (strcmp(line, target) != 0 || __atomic_sub_fetch(&remaining, 1, __ATOMIC_SEQ_CST) != 0) return 0;
+  if (strcmp(line, target) != 0) return 0;
+  if (switch_file ? access(switch_file, F_OK) != 0 : __atomic_sub_fetch(&remaining, 1, __ATOMIC_SEQ_CST) != 0) return 0;
   fprintf(trace, "injected\n");
   if (error == 0) raise(SIGKILL);
   errno = error;

@@ -44,19 +44,18 @@ function faultsFor({ line, occurrence }: Call): readonly Fault[] {
   return /^(open|unlink|rmdir) /.test(line) ? ["EIO", "SIGKILL"] : ["EIO", "ENOSPC", "SIGKILL"];
 }
 
+/** Compiles inject.c into `dir`, and returns the path of the library. */
+export function buildInjector(dir: string): string {
+  const [source, library] = [join(repositoryRoot, "test/robustness/crash/fs-faults/inject.c"), join(dir, "inject.so")];
+  execFileSync("cc", ["-shared", "-fPIC", "-o", library, source, "-ldl"]);
+  return library;
+}
+
 /** @param prepare Fills a directory, which is reset to that state before each trial. */
 export async function sweepFaults(t: TestContext, prepare: (dir: string) => Promise<Scenario>): Promise<void> {
   const scratch = realpathSync(tempDir(t));
   const [dir, template] = [join(scratch, "work"), join(scratch, "template")];
-  const [library, traceFile] = [join(scratch, "inject.so"), join(scratch, "trace")];
-  execFileSync("cc", [
-    "-shared",
-    "-fPIC",
-    "-o",
-    library,
-    join(repositoryRoot, "test/robustness/crash/fs-faults/inject.c"),
-    "-ldl",
-  ]);
+  const [library, traceFile] = [buildInjector(scratch), join(scratch, "trace")];
   const scenario = await prepare(dir);
   cpSync(dir, template, { recursive: true });
   const trace = (): string[] => readFileSync(traceFile, "utf8").split("\n");

@@ -1,0 +1,82 @@
+// Reads of the store fail with EIO on all members for a while. Afterwards, writes resume without an operator.
+import assert from "node:assert/strict";
+import { realpathSync, rmSync, writeFileSync } from "node:fs";
+import { constants, devNull } from "node:os";
+import { join } from "node:path";
+import { test } from "node:test";
+import { connect, QuorateError } from "../../../../sdk/index.ts";
+import { planMembers } from "../../../support/members.ts";
+import { requires } from "../../../support/requirements.ts";
+import { createMember } from "../../../support/server-under-test.ts";
+import { tempDir } from "../../../support/temp-dir.ts";
+import { waitFor } from "../../../support/wait.ts";
+import { buildInjector } from "./sweep.ts";
+
+const keys = Array.from({ length: 500 }, (_, index) => `key-${index}`);
+/** Stored in overflow pages, which are not cached. */
+const value = "v".repeat(5000);
+
+const succeeds = (call: Promise<unknown>): Promise<boolean> =>
+  call.then(
+    () => true,
+    (error: unknown) => (error instanceof QuorateError ? false : Promise.reject(error)),
+  );
+
+for (const [size, until] of [
+  [1, "failed to disarm the CORRUPT alarm"],
+  [2, "alarm raised"],
+  [3, "alarm raised"],
+] as const) {
+  test(`writes resume after EIO on all of ${size} members that lasts until "${until}"`, requires("cc"), async (t) => {
+    const dir = realpathSync(tempDir(t));
+    const switchFile = join(dir, "failing");
+    const env = {
+      LD_PRELOAD: buildInjector(dir),
+      UV_USE_IO_URING: "0",
+      FAULT_TRACE: devNull,
+      FAULT_CALL: "read /member/store/gen-#/data.mdb",
+      FAULT_OCCURRENCE: "0",
+      FAULT_WHILE: switchFile,
+      FAULT_ERRNO: String(constants.errno.EIO),
+    };
+    const specs = await planMembers(dir, size);
+    const members = specs.map((spec) => createMember(spec, { env: { ...env, FAULT_DIR: spec.dataDir } }));
+    try {
+      await Promise.all(members.map((member) => member.start()));
+      const endpoints = members.map(({ endpoint }) => endpoint);
+      await using client = await connect({ endpoints });
+      await Promise.all(keys.map((key) => client.kv.put(key, value)));
+      const readOn = async (endpoint: string): Promise<void> => {
+        const body = JSON.stringify({ key: btoa("key-"), range_end: btoa("key."), serializable: true });
+        // A member that has stopped for its repair refuses the connection.
+        await fetch(`${endpoint}/v3/kv/range`, { method: "POST", body }).then(
+          (response) => response.arrayBuffer(),
+          () => undefined,
+        );
+      };
+      // Defragmentation flushes the rows to the file.
+      for (const endpoint of endpoints)
+        assert((await fetch(`${endpoint}/v3/maintenance/defragment`, { method: "POST", body: "{}" })).ok);
+
+      writeFileSync(switchFile, "");
+      const hasLasted = async (): Promise<boolean> => {
+        await Promise.all(endpoints.map(readOn));
+        return members.some(({ log }) => log.includes(until));
+      };
+      await waitFor(until, hasLasted, 60_000, 100);
+      rmSync(switchFile);
+
+      const isHealed = async (): Promise<boolean> =>
+        (await succeeds(client.kv.put("after", "value"))) && (await client.maintenance.alarms()).alarms.length === 0;
+      await waitFor("writes resume", isHealed, 90_000, 250);
+      let count = 0;
+      for await (const found of client.kv.scan({ prefix: "key-" })) count += Number(found.value === value);
+      assert.equal(count, keys.length);
+    } catch (error) {
+      for (const { log } of members) t.diagnostic(log.slice(-4000));
+      throw error;
+    } finally {
+      await Promise.all(members.map((member) => member.dispose()));
+    }
+  });
+}
