@@ -296,7 +296,12 @@ export const flagGroups: readonly FlagGroup[] = [
         "How long history is retained. It is compacted earlier if the store approaches its quota.",
       ),
       used("auto-defrag", "boolean", "true", "Defragment, one member at a time, when half of the store stays unused."),
-      used("auto-disarm", "boolean", "true", "Disarm the NOSPACE alarm once the store is below 90% of its quota."),
+      used(
+        "auto-disarm",
+        "boolean",
+        "true",
+        "Disarm NOSPACE below 90% of the quota, and CORRUPT once all voters are intact and agree.",
+      ),
       noEffect(
         "compaction-batch-limit",
         "integer",

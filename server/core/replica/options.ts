@@ -44,7 +44,10 @@ export interface ReplicaConfig {
   readonly quotaBytes: number;
   /** History retention of auto-compaction. Undefined disables it. Default: `adaptive`, 24 hours. */
   readonly autoCompaction: AutoCompaction | undefined;
-  /** Disarms the NOSPACE alarm for an exceeded quota once the store is below 90% of it. Default true. */
+  /**
+   * Disarms the NOSPACE alarm for an exceeded quota once the store is below 90% of it, and the CORRUPT alarm once all
+   * voters are intact and agree. Default true.
+   */
   readonly autoDisarm: boolean;
   /** Applies that take this many milliseconds are logged. `--warning-apply-duration`, default 100. */
   readonly slowApplyMs: number;

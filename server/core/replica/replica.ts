@@ -229,6 +229,7 @@ export class Replica {
       diskSpace: this.health.diskSpace,
       transport,
       clock,
+      random: options.random.fork("maintenance"),
       logger,
       metrics,
       roleState: () => this.#roleState,

@@ -10,8 +10,8 @@ import { closeSync, fstatSync, openSync } from "node:fs";
 import type { Clock } from "../../lib/clock.ts";
 import { nextTurn } from "../../lib/sleep.ts";
 import { StorageError } from "./backend.ts";
-import { Page, readFully, type Tree, treeAt } from "./lmdb-page.ts";
-import { isLittleEndian, pageFlags, pageHeaderBytes, treeBytes, uint64At } from "./lmdb-page-reader.ts";
+import { Page, type Tree, treeAt } from "./lmdb-page.ts";
+import { isLittleEndian, pageFlags, pageHeaderBytes, readFully, treeBytes, uint64At } from "./lmdb-page-reader.ts";
 
 const metaBytes = 160;
 const metaPages = 2;

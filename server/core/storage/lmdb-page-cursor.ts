@@ -5,8 +5,8 @@ import { closeSync, openSync } from "node:fs";
 import type { ByteString } from "../../lib/byte-string.ts";
 import { CorruptRecordError, type DumpPages, type RowCount, type RowSpan } from "./backend.ts";
 import { BaseCursor } from "./cursors.ts";
-import { Page, readFully, type Tree, treeAt } from "./lmdb-page.ts";
-import { nodeHeaderBytes, pageHeaderBytes, treeBytes } from "./lmdb-page-reader.ts";
+import { Page, type Tree, treeAt } from "./lmdb-page.ts";
+import { nodeHeaderBytes, pageHeaderBytes, readFully, treeBytes } from "./lmdb-page-reader.ts";
 import type { TableName } from "./tables.ts";
 
 /** Holds the `current` table of about 50,000 keys. */

@@ -188,14 +188,22 @@ export class TableScan {
 
   #read(target: Buffer, at: number, length: number, offset: number): void {
     const { descriptor, sizeBytes } = this.#file;
-    for (let done = 0; done < length; ) {
-      const count = offset < sizeBytes ? readSync(descriptor, target, at + done, length - done, offset + done) : 0;
-      if (count === 0) throw this.#corrupt("a page is outside the file");
-      done += count;
-    }
+    if (offset >= sizeBytes || !readFully(descriptor, target.subarray(at, at + length), offset))
+      throw this.#corrupt("a page is unreadable or outside the file");
   }
 
   #corrupt(cause: string): StorageError {
     return new StorageError("corrupt", `failed to read table ${this.#table}: ${cause}`);
+  }
+}
+
+/** Fills `target` from a file. Returns false if the file ends before that, or has a bad sector there. */
+export function readFully(descriptor: number, target: Uint8Array, position: number): boolean {
+  if (!Number.isSafeInteger(position + target.length)) return false;
+  try {
+    return readSync(descriptor, target, 0, target.length, position) === target.length;
+  } catch (error) {
+    if ((error as NodeJS.ErrnoException).code === "EIO") return false;
+    throw error;
   }
 }

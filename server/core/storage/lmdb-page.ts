@@ -1,6 +1,5 @@
 // A private copy of a branch or leaf page of LMDB's file, which cannot change after it has been verified.
 // lmdb-page-reader.ts describes the layout.
-import { readSync } from "node:fs";
 import { type ByteString, byteStringFrom } from "../../lib/byte-string.ts";
 import {
   isLittleEndian,
@@ -8,6 +7,7 @@ import {
   overflowFlag,
   pageFlags,
   pageHeaderBytes,
+  readFully,
   uint64At,
 } from "./lmdb-page-reader.ts";
 
@@ -29,17 +29,6 @@ export function treeAt(bytes: Uint8Array, at: number): Tree {
   const view = new DataView(bytes.buffer, bytes.byteOffset + at);
   const [flags, depth] = [view.getUint16(4, isLittleEndian), view.getUint16(6, isLittleEndian)];
   return { flags, depth, rows: uint64At(view, 32), root: uint64At(view, 40) };
-}
-
-/** Fills `target` from a file. Returns false if the file ends before that, or has a bad sector there. */
-export function readFully(descriptor: number, target: Uint8Array, position: number): boolean {
-  if (!Number.isSafeInteger(position + target.length)) return false;
-  try {
-    return readSync(descriptor, target, 0, target.length, position) === target.length;
-  } catch (error) {
-    if ((error as NodeJS.ErrnoException).code === "EIO") return false;
-    throw error;
-  }
 }
 
 export class Page {

@@ -209,7 +209,7 @@ export const messagesZh = {
     "{member} 的数据曾损坏或丢失，集群已于 {time} 开始修复。请检查该机器的磁盘和内存；其日志记录了原因。",
   "store.corruptRemoved": "已移除成员 {member} 的 CORRUPT 警报仍在阻止写入。请解除该警报。",
   "store.diverged":
-    "CORRUPT 警报正在阻止写入，且无法确认多数成员的数据完好。请启动已停止的成员。如果警报仍然存在，请按 docs/operations/recovery.md 的“Losing the quorum”一节操作，从数据完好的成员或备份恢复。其中缺少的写入将会丢失。",
+    "CORRUPT 警报正在阻止写入，且无法确认多数成员的数据完好。请启动已停止的成员并等待几分钟：所有投票成员通过校验且数据一致后，Quorate 会解除该警报；未通过的成员记录在领导者的日志中。如果警报仍然存在，请按 docs/operations/recovery.md 的“Losing the quorum”一节操作，从数据完好的成员或备份恢复。其中缺少的写入将会丢失。",
   "schedule.blocked":
     "定时任务 {name} 的一次运行已在 {who} 上持续 {runningSeconds}，阻塞了下一次运行。如果它已挂起，请重启该进程并设置 runTimeout。",
   "schedule.slow":

@@ -233,7 +233,7 @@ export const texts = {
     "The data of {member} was corrupt or lost, and the cluster began to repair it at {time}. Check that machine's disk and memory; its log names the cause.",
   "store.corruptRemoved": "The CORRUPT alarm of the removed member {member} still blocks writes. Disarm it.",
   "store.diverged":
-    'The CORRUPT alarm blocks writes, and no majority of the members is known to be intact. Start the members that are down. If the alarm stays, follow "Losing the quorum" in docs/operations/recovery.md, which continues from an intact member or a backup. Writes that it lacks are lost.',
+    'The CORRUPT alarm blocks writes, and no majority of the members is known to be intact. Start the members that are down, and wait a few minutes: Quorate disarms the alarm once all voters pass a scrub and agree, and the leader logs those that fail. If the alarm stays, follow "Losing the quorum" in docs/operations/recovery.md, which continues from an intact member or a backup. Writes that it lacks are lost.',
   "schedule.blocked":
     "A run of schedule {name} has been in progress on {who} for {runningSeconds} and blocks the next slot. If it hangs, restart that process, set runTimeout, and make the run stop when its signal aborts.",
   "schedule.slow":

@@ -41,6 +41,20 @@ export const repairMutants: readonly Mutant[] = [
     broken: "return hash | 0;",
   },
   {
+    name: "repair/disarmed-by-scrub-alone",
+    description: "The CORRUPT alarm is disarmed although members differ.",
+    file: "server/core/replica/maintenance/corruption-checks.ts",
+    line: "const { hashes, unchecked } = await this.compare();",
+    broken: "const unchecked = [], hashes = [...problems.keys()].map((id) => ({ id, hash: 0 }));",
+  },
+  {
+    name: "repair/disarmed-by-old-hashes",
+    description: "An examination compares hashes that were computed before the members came to differ.",
+    file: "server/core/replica/maintenance/corruption-checks.ts",
+    line: "if (isIntact) keyHashes.forgetPrepared();",
+    broken: "",
+  },
+  {
     name: "repair/move-not-resumed",
     description: "A start after a power loss leaves part of the data set aside, and part in place.",
     file: "server/datadir/set-aside.ts",

@@ -52,6 +52,8 @@ const killers: readonly (readonly [mutant: string, file: string, test: string])[
   ["repair/snapshot-unverified", "server/core/replica/corruption-checks", "a leader sends no snapshot"],
   ["repair/outvoted-by-another-build", "server/core/replica/corruption-checks", "an outvoted member stops only"],
   ["repair/outcome-ignores-events", "server/core/replica/corruption-checks", "a follower that applies a write"],
+  ["repair/disarmed-by-scrub-alone", "server/core/replica/corrupt-alarm", "2 voters: .* last one has another value"],
+  ["repair/disarmed-by-old-hashes", "server/core/replica/corrupt-alarm", "2 voters: .* last one has another value"],
   ["repair/two-at-once", "server/core/replica/repair-handler", "a repair is granted to one"],
   ["repair/learner-replaces-voter-data", "server/member/repair", "a power loss at any step"],
   ["repair/unmounted-wal-repaired", "server/member/lost-data", "a member stops while its WAL"],

@@ -5,7 +5,7 @@
 // - The leader periodically, and each member once after starting, requests a fresh hash of all keys from all members.
 //
 // A member that a majority of the same build outvotes stops. Any other mismatch raises the CORRUPT alarm, which blocks
-// writes until an operator disarms it. Members that do not respond are logged as not checked.
+// writes until it is disarmed (corrupt-alarm.ts). Members that do not respond are logged as not checked.
 import type { Clock } from "../../../lib/clock.ts";
 import type { LogFields, Logger } from "../../../lib/logger.ts";
 import { sleep } from "../../../lib/sleep.ts";
@@ -37,6 +37,8 @@ export interface CorruptionChecksOptions {
   readonly onOutvoted: () => boolean;
   /** Scrubs the store at full speed, and resolves with whether it is intact. */
   readonly scrub: () => Promise<boolean>;
+  /** Returns how often this member has found corruption in its store. */
+  readonly corruptionCount: () => number;
 }
 
 /** Time limit for a member to compute its hash, and the interval for polling it. */
@@ -44,6 +46,8 @@ const hashTimeoutMs = 30 * 60 * 1000;
 const pollMs = 500;
 /** A member that lags further compares the same entries itself when it has applied them. */
 const outcomeTimeoutMs = 2000;
+/** The rounds of a repair, of the CORRUPT alarm and of a former leader may overlap. */
+const maxScrubs = 4;
 /** Transient errors, which are retried. */
 const transientCodes: ReadonlySet<string> = new Set(["future-revision", "too-many-requests"]);
 
@@ -81,8 +85,8 @@ export class CorruptionChecks {
   readonly #closed = new AbortController();
   /** The latest compact revision whose check was conclusive. */
   #checkedCompaction = 0;
-  /** The latest scrub that a leader has requested. */
-  #scrub: { readonly id: bigint; response: PeerResponse } | undefined;
+  /** The latest scrubs that leaders have requested. `isIntact` is undefined while one runs. */
+  #scrubs: readonly { readonly id: bigint; readonly corruptionCount: number; isIntact?: boolean }[] = [];
 
   constructor(options: CorruptionChecksOptions) {
     this.#options = options;
@@ -134,12 +138,19 @@ export class CorruptionChecks {
   }
 
   #handleScrub(id: bigint): PeerResponse {
-    if (this.#scrub?.id === id) return this.#scrub.response;
-    if (this.#scrub?.response === pending) return pending;
-    const scrub = { id, response: pending };
-    this.#scrub = scrub;
-    void this.#options.scrub().then((isIntact) => {
-      scrub.response = isIntact ? { kind: "done" } : { kind: "failed", code: "corrupt" };
+    const { keyHashes, scrub, corruptionCount } = this.#options;
+    const known = this.#scrubs.find((each) => each.id === id);
+    if (known?.isIntact !== undefined) {
+      const isIntact = known.isIntact && known.corruptionCount === corruptionCount();
+      return isIntact ? { kind: "done" } : { kind: "failed", code: "corrupt" };
+    }
+    if (this.#scrubs.some(({ isIntact }) => isIntact === undefined)) return pending;
+    const started = { id, corruptionCount: corruptionCount() };
+    this.#scrubs = [...this.#scrubs, started].slice(-maxScrubs);
+    void scrub().then((isIntact) => {
+      // The revision does not change during an alarm, so the hash that follows would otherwise be an old one.
+      if (isIntact) keyHashes.forgetPrepared();
+      Object.assign(started, { isIntact });
     });
     return pending;
   }
@@ -175,7 +186,8 @@ export class CorruptionChecks {
    * Makes all members scrub their stores, and then compares their hashes.
    *
    * @param id Identifies this round of scrubs.
-   * @returns The problem of each member, or "" if it is intact and agrees with this one.
+   * @returns The problem of each member, or "" if it is intact and agrees with this one. If this one is not intact, no
+   *   hashes are compared.
    * @throws ReplicaError `stopped`; CorruptRecordError
    */
   async findProblems(id: bigint): Promise<Map<bigint, string>> {
@@ -187,7 +199,11 @@ export class CorruptionChecks {
       problems.set(member, response.kind === "done" ? "" : `scrub failed: ${cause}`);
     };
     await Promise.all([memberId, ...others()].map(scrub));
+    // Hashing would fail on the same row, and hide which members are intact.
+    if (problems.get(memberId) !== "") return problems;
     const { hashes, unchecked } = await this.compare();
+    // This repeats no scrub, but a member fails if it has found corruption since.
+    await Promise.all([...problems.keys()].filter((member) => problems.get(member) === "").map(scrub));
     for (const [member, problem] of problems) {
       if (problem !== "" || hashes.some((other) => other.id === member && other.hash === hashes[0]?.hash)) continue;
       problems.set(member, unchecked.find((other) => other.id === member)?.reason ?? "its hash differs");

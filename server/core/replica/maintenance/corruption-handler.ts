@@ -42,6 +42,8 @@ const pollMs = 1000;
 const decisionPollMs = 100;
 
 export class CorruptionHandler {
+  /** The number of calls of {@link CorruptionHandler.report}. */
+  reportCount = 0;
   readonly #options: CorruptionHandlerOptions;
   /** A corrupt member is `needed` while the others have no quorum without it. */
   #state: "intact" | "leaving" | "needed" = "intact";
@@ -57,6 +59,7 @@ export class CorruptionHandler {
    * @returns Whether this member is about to stop, so that its clients should use another.
    */
   report(error: Error): boolean {
+    this.reportCount++;
     if (!this.isCorrupt) {
       this.#state = this.#isQuorum(this.#workingVoters()) ? "leaving" : "needed";
       this.#handle(error).catch(this.#options.onFailed);
@@ -89,6 +92,11 @@ export class CorruptionHandler {
     logger.log("error", "found a corrupt record in the store", fields);
     const alarm = { memberId, type: "corrupt" } as const;
     for (let wasRaised = false; !signal.aborted; await sleep(clock, pollMs, signal)) {
+      if (wasRaised && !machine.alarms.has(alarm)) {
+        // The member has passed an examination, or an operator wants to go on until the row is found again.
+        this.#state = "intact";
+        return;
+      }
       if (await this.#othersHaveQuorum()) {
         this.#state = "leaving";
         await transferLeadership();
@@ -96,17 +104,12 @@ export class CorruptionHandler {
         if (await this.#othersHaveQuorum()) return this.#stop(error.message, error);
       }
       this.#state = "needed";
-      if (wasRaised && !machine.alarms.has(alarm)) {
-        // An operator wants to go on with this data, until the next scrub finds the row again.
-        this.#state = "intact";
-        return;
-      }
-      if (!machine.alarms.has(alarm)) {
+      if (!wasRaised && !machine.alarms.has(alarm)) {
         await proposeAlarm(alarm, true).catch((cause: unknown) => {
           logger.log("warn", "failed to raise the CORRUPT alarm; retrying", { error: String(cause) });
         });
       }
-      wasRaised = machine.alarms.has(alarm);
+      wasRaised ||= machine.alarms.has(alarm);
     }
   }
 

@@ -232,9 +232,14 @@ export class KeyHashes {
   /** Call when a snapshot has replaced the state. */
   onStateReplaced(): void {
     this.#compactRevision = this.#options.mvcc.compactRevision;
+    this.forgetPrepared();
+    for (const job of this.#jobs) this.#fail(job, new StateReplacedError());
+  }
+
+  /** Makes {@link KeyHashes.prepare} read the store again, also after a hash has failed. */
+  forgetPrepared(): void {
     this.#prepared = [];
     this.#corruption = undefined;
-    for (const job of this.#jobs) this.#fail(job, new StateReplacedError());
   }
 
   #schedule(): void {

@@ -3,6 +3,7 @@ import type { Clock } from "../../../lib/clock.ts";
 import type { Disk } from "../../../lib/disk.ts";
 import type { Logger } from "../../../lib/logger.ts";
 import type { Metrics } from "../../../lib/metrics/metrics.ts";
+import type { Random } from "../../../lib/random.ts";
 import type { RoleState } from "../../raft/types.ts";
 import type { Alarm, CompactCommand } from "../../state/command.ts";
 import type { ApplyOutcome } from "../../state/outcome.ts";
@@ -14,6 +15,7 @@ import { ReplicaError, toFlushTimeout } from "../errors.ts";
 import type { ReplicaConfig } from "../options.ts";
 import { SpaceAlarm } from "../space-alarm.ts";
 import type { Transport } from "../transport.ts";
+import { CorruptAlarm } from "./corrupt-alarm.ts";
 import { CorruptionChecks } from "./corruption-checks.ts";
 import { CorruptionHandler } from "./corruption-handler.ts";
 import { KeyHashes } from "./key-hashes.ts";
@@ -32,6 +34,7 @@ export interface MaintenanceOptions {
   readonly dir: string;
   readonly transport: Transport;
   readonly clock: Clock;
+  readonly random: Random;
   readonly logger: Logger;
   readonly metrics: Metrics;
   readonly roleState: () => RoleState;
@@ -69,6 +72,7 @@ export class Maintenance {
   readonly #options: MaintenanceOptions;
   readonly #quotaBytes: number;
   readonly #physicalCompactor: PhysicalCompactor;
+  readonly #corruptAlarm: CorruptAlarm;
   readonly #closing = new AbortController();
   #defragmenting: Promise<void> | undefined;
   /** Whether a client or the startup waits for the running defragmentation, which must then not be aborted. */
@@ -125,7 +129,9 @@ export class Maintenance {
       },
       onOutvoted: () => this.corruption.onOutvoted(),
       scrub: () => this.scrubber.run(),
+      corruptionCount: () => this.corruption.reportCount,
     });
+    this.#corruptAlarm = this.#createCorruptAlarm(options);
     this.scrubber = new Scrubber({
       mvcc,
       clock,
@@ -170,6 +176,19 @@ export class Maintenance {
     });
   }
 
+  #createCorruptAlarm({ memberId, machine, transport, clock, random, logger, roleState }: MaintenanceOptions) {
+    return new CorruptAlarm({
+      machine,
+      clock,
+      logger: logger.child("replica/corrupt-alarm"),
+      signal: this.#closing.signal,
+      roleState,
+      isReachable: (id) => id === memberId || transport.connectedMs(id) !== undefined,
+      findProblems: () => this.checks.findProblems(BigInt(random.below(2 ** 32))),
+      disarm: (id) => this.disarmCorruptAlarm(id),
+    });
+  }
+
   /** The size that counts toward the quota, which includes unflushed writes. */
   get #storeBytes(): number {
     return this.#options.storeBytes() + this.#options.backend.memoryBytes;
@@ -204,6 +223,7 @@ export class Maintenance {
     for (const alarm of before.filter(missingIn(after))) logger.log("info", "alarm disarmed", fieldsOf(alarm));
     this.#loggedAlarms = after;
     this.quotaAlarm.watch();
+    if (this.#options.config.autoDisarm) void this.#corruptAlarm.watch();
   }
 
   get #others(): readonly bigint[] {
