@@ -26,7 +26,8 @@ export interface StartMemberOptions {
 
 /**
  * Starts a member in this process. Resolves once it serves client requests, which requires a quorum. If the start fails,
- * everything that was opened is closed again.
+ * everything that was opened is closed again. If LMDB has failed to open a file, the process must exit: every later start
+ * in it fails.
  *
  * @throws {StartError} The configuration or the data directory is unusable.
  * @throws {DataDirLockedError} Another member is using the data directory or the WAL directory.

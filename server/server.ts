@@ -1,6 +1,7 @@
 // The composition root: builds a member from its components, starts it, and stops them in reverse order.
 
 import { randomInt } from "node:crypto";
+import { join } from "node:path";
 import { Snapshots } from "./backup/snapshots.ts";
 import { defragmentAtStart } from "./bootstrap/defragmentation.ts";
 import { passForceFence } from "./bootstrap/force-fence.ts";
@@ -17,6 +18,7 @@ import { hostOf } from "./core/replica/membership/peer-urls.ts";
 import type { Replica } from "./core/replica/replica.ts";
 import { acceptedFeatureVersions } from "./core/state/feature-version.ts";
 import type { TableStore } from "./core/storage/backend.ts";
+import { onFailedOpen } from "./core/storage/open-guard.ts";
 import { countRun, forgetCrashes, hasCrashedRepeatedly } from "./datadir/crash-count.ts";
 import {
   dataDirMismatchError,
@@ -184,7 +186,8 @@ export function startMember(config: MemberConfig, options: StartOptions): Promis
 async function startOrRestore(config: MemberConfig, options: StartOptions): Promise<RunningMember> {
   // Imported lazily, because other environments do not need LMDB.
   const { systemEnv } = await import("./member/system-env.ts");
-  if (config.initialSnapshot !== undefined) await discardUnfinishedRestore(config.dataDir, systemEnv.clock);
+  if (config.initialSnapshot !== undefined)
+    await discardUnfinishedRestore(config.dataDir, systemEnv.clock, options.logger);
   try {
     return await startMemberOn(systemEnv, config, options);
   } catch (error) {
@@ -256,7 +259,7 @@ async function buildMember(
   const { logger } = audit;
   const context: MemberContext = { env, config, random, logger, metrics, parts, onFailed };
 
-  const dirs = await env.openDirs(config, { onLost: onFailed, onOpened: (close) => parts.add(close) });
+  const dirs = await env.openDirs(config, { logger, onLost: onFailed, onOpened: (close) => parts.add(close) });
   try {
     return await buildInDirs(context, dirs, { audit, logLevel, onRemoved });
   } catch (error) {
@@ -530,6 +533,7 @@ async function openCore(
     onOpened: (close) => parts.add(close),
   });
   parts.add(onBrokenInvariant((error) => core.replica.fail(error)));
+  parts.add(onFailedOpen(join(dirs.dir, "store"), (error) => core.replica.fail(error)));
   return { ...core, versions, hasLeader: hasLeader.promise };
 }
 

@@ -58,11 +58,11 @@ export async function findEarlierBackups(config: MemberConfig, signal: AbortSign
 }
 
 /** Deletes the output of an interrupted restore, so that the members decide again. */
-export async function discardUnfinishedRestore(dataDir: string, clock: Clock): Promise<void> {
+export async function discardUnfinishedRestore(dataDir: string, clock: Clock, logger: Logger): Promise<void> {
   const dir = join(dataDir, unfinishedName);
   if (!existsSync(dir)) return;
   // Fails if another process is still restoring.
-  const lock = await lockDir(dir, { clock, onLost: () => undefined });
+  const lock = await lockDir(dir, { clock, logger, onLost: () => undefined });
   await lock.release();
   rmSync(dir, { recursive: true });
 }
@@ -86,7 +86,7 @@ export async function restoreInitialSnapshot(
   try {
     using source = await openRestoreSource(url, signal, () => undefined);
     checkNotSuperseded(source.url, () => readRevision(source.path), await listBackups(config, signal));
-    await removeUnusedMemberDir(join(dataDir, "member"), clock);
+    await removeUnusedMemberDir(join(dataDir, "member"), clock, log);
     const { revision, users } = await restoreMember({
       path: source.path,
       member: { ...config, initialCluster: [{ name, peerUrls }] },
@@ -95,6 +95,7 @@ export async function restoreInitialSnapshot(
       takeover: { maxSessionTtlMs, skipsOldClusterCheck: false, emptyPeerUrls: otherPeerUrls(config) },
       skipsHashCheck: false,
       clock,
+      logger: log,
       signal,
       onProgress: () => undefined,
     });
@@ -111,8 +112,8 @@ export async function restoreInitialSnapshot(
 }
 
 /** The start that has just ended created the directory, and a restore needs its name. */
-async function removeUnusedMemberDir(dir: string, clock: Clock): Promise<void> {
-  const lock = await lockDir(dir, { clock, onLost: () => undefined });
+async function removeUnusedMemberDir(dir: string, clock: Clock, logger: Logger): Promise<void> {
+  const lock = await lockDir(dir, { clock, logger, onLost: () => undefined });
   const hasData = ["identity.json", "store"].some((name) => existsSync(join(dir, name)));
   await lock.release();
   if (hasData) throw new StartError(`failed to restore --initial-snapshot: ${dir} has data; empty the directory`);

@@ -21,6 +21,7 @@ import {
   unfinishedName,
   writeOriginalIdentity,
 } from "../datadir/identity.ts";
+import type { Logger } from "../lib/logger.ts";
 import { noMetrics } from "../lib/metrics/metrics.ts";
 import { fsyncParents, parentsToSync, systemDisk } from "../lib/system/system-disk.ts";
 import { openForReading } from "../lib/system/system-read-file.ts";
@@ -38,6 +39,8 @@ import {
 } from "./restore-fence.ts";
 
 export interface RestoreOptions extends Pick<ImportOptions, "clock" | "signal"> {
+  /** Receives a line before each open of LMDB. Default: nothing is logged. */
+  readonly logger?: Logger | undefined;
   readonly path: string;
   readonly member: FirstMember & Pick<MemberConfig, "dataDir" | "walDir">;
   /** The amount to add to the revision, or `"auto"` to choose it from the clock. See {@link ImportOptions}. */
@@ -198,7 +201,7 @@ async function restoreFrom(plainFile: ReadableFile, options: RestoreOptions): Pr
   let isRenamed = false;
   const dir = join(dataDir, unfinishedName);
   mkdirSync(dir, { recursive: true, mode: 0o700 });
-  const lock = await lockDir(dir, { clock, onLost: () => undefined });
+  const lock = await lockDir(dir, { clock, logger: options.logger, onLost: () => undefined });
   try {
     for (const name of ["store", "identity.json", restoreRecordName, tlsMarkerName])
       rmSync(join(dir, name), { recursive: true, force: true });
@@ -214,6 +217,7 @@ async function restoreFrom(plainFile: ReadableFile, options: RestoreOptions): Pr
       featureVersion,
       clock,
       signal,
+      logger: options.logger,
     });
     const record = takeover && recordOf(origin, options, takeover, imported);
     if (record !== undefined) await writeRestoreRecord(systemDisk, dir, record);
@@ -258,8 +262,12 @@ async function restoreCas(
   }
 }
 
-async function fillStore(dir: string, snapshot: BboltReader, options: ImportOptions): Promise<ImportResult> {
-  const backend = new BufferedBackend(new LmdbStore({ dir: dir, clock: options.clock, metrics: noMetrics }));
+async function fillStore(
+  dir: string,
+  snapshot: BboltReader,
+  { logger, ...options }: ImportOptions & Pick<RestoreOptions, "logger">,
+): Promise<ImportResult> {
+  const backend = new BufferedBackend(new LmdbStore({ dir, clock: options.clock, logger, metrics: noMetrics }));
   try {
     return await importSnapshot(snapshot, backend, options);
   } finally {

@@ -8,6 +8,7 @@ import { hostname } from "node:os";
 import { join } from "node:path";
 import { LmdbLock } from "../core/storage/lmdb-lock.ts";
 import type { Clock, Timer } from "../lib/clock.ts";
+import { type Logger, silentLogger } from "../lib/logger.ts";
 import { sleep } from "../lib/sleep.ts";
 import { keepProcessAlive } from "../lib/system/system-clock.ts";
 
@@ -31,13 +32,15 @@ export interface LockPlatform {
   readonly machine: string;
   /** Whether other machines may have access to the directory. */
   isShared(dir: string): boolean;
-  take(path: string): Promise<{ release(): Promise<void> } | { readonly holder: string }>;
+  take(path: string, logger: Logger): Promise<{ release(): Promise<void> } | { readonly holder: string }>;
 }
 
 export interface DirLockOptions {
   readonly clock: Clock;
   /** Called if another process took over the lock because this one was paused beyond the heartbeat timeout. */
   readonly onLost: (error: DataDirLockedError) => void;
+  /** Default: nothing is logged. */
+  readonly logger?: Logger | undefined;
   readonly platform?: LockPlatform;
 }
 
@@ -75,7 +78,7 @@ const held = new Set<string>();
  * @throws DataDirLockedError if it is already locked.
  */
 export async function lockDir(dir: string, options: DirLockOptions): Promise<DirLock> {
-  const { clock, onLost, platform = systemPlatform } = options;
+  const { clock, onLost, logger = silentLogger, platform = systemPlatform } = options;
   const name = `${platform.machine} ${realpathSync(dir)}`;
   if (held.has(name)) throw new DataDirLockedError(`${dir} is already in use by this process`);
   held.add(name);
@@ -83,7 +86,7 @@ export async function lockDir(dir: string, options: DirLockOptions): Promise<Dir
   const endWait = keepProcessAlive();
   try {
     const releaseGuard = await takeGuard(join(dir, guardName), clock);
-    const lock = await platform.take(join(dir, holderName)).finally(releaseGuard);
+    const lock = await platform.take(join(dir, holderName), logger).finally(releaseGuard);
     if ("holder" in lock) throw new DataDirLockedError(`${dir} is in use by process ${lock.holder}`);
     const heartbeats = new HeartbeatFile(join(dir, heartbeatName), platform.machine, clock);
     try {
@@ -226,7 +229,7 @@ const ownFileSystems: ReadonlySet<number> = new Set([
 const systemPlatform: LockPlatform = {
   machine: machineName(),
   isShared: (dir) => process.platform !== "linux" || !ownFileSystems.has(statfsSync(dir).type),
-  take: (path) => LmdbLock.take(path),
+  take: (path, logger) => LmdbLock.take(path, logger),
 };
 
 /** Uses the Linux boot ID, which containers share with their host. */

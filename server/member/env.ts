@@ -52,6 +52,7 @@ export interface MemberDirs {
 }
 
 export interface DirLockHooks {
+  readonly logger: Logger;
   /** Called if another process takes over a directory lock. */
   readonly onLost: (error: Error) => void;
   /** Registers a function that releases a lock. */

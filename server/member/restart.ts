@@ -1,5 +1,6 @@
 // Restarts a member inside its process when it needs a repair, so that it heals without a supervisor.
 import { RepairRequiredError } from "../bootstrap/repair.ts";
+import { hasOpenFailed } from "../core/storage/open-guard.ts";
 import { keepProcessAlive, systemClock } from "../lib/system/system-clock.ts";
 
 interface Hooks {
@@ -13,6 +14,10 @@ interface Closable extends AsyncDisposable {
 
 /** A thread may be stuck on the corrupt file. The process must then exit, and its next start repairs the member. */
 const maxCloseMs = 15_000;
+
+/** After a failed open, LMDB is unusable in this process. It must exit, and its next start repairs the member. */
+const canRestart = (error: unknown): error is RepairRequiredError =>
+  error instanceof RepairRequiredError && !hasOpenFailed();
 
 /** Resolves like `start`. The properties of the result, such as the member ID, change with each repair. */
 export async function startWithRepairs<Member extends Closable>(
@@ -30,7 +35,7 @@ export async function startWithRepairs<Member extends Closable>(
         running = await start({ onFailed, ...(signal && { signal }) });
         return { ...running, close, [Symbol.asyncDispose]: close };
       } catch (error) {
-        if (!(error instanceof RepairRequiredError)) throw error;
+        if (!canRestart(error)) throw error;
       }
     }
   };
@@ -49,7 +54,7 @@ export async function startWithRepairs<Member extends Closable>(
   };
 
   function onFailed(error: unknown): void {
-    if (!(error instanceof RepairRequiredError) || running === undefined) {
+    if (!canRestart(error) || running === undefined) {
       hooks.onFailed(error);
       return;
     }

@@ -29,11 +29,11 @@ export const systemEnv: Env = {
   clock,
   disk,
   hasOwnProcess: true,
-  async openDirs({ dataDir, walDir: configuredWalDir }, { onLost, onOpened }) {
+  async openDirs({ dataDir, walDir: configuredWalDir }, { logger, onLost, onOpened }) {
     const dir = await openDataDir(dataDir);
     const walDir = configuredWalDir === undefined ? undefined : await openWalDir(configuredWalDir);
     for (const own of walDir === undefined ? [dir] : [dir, walDir]) {
-      const lock = await lockDir(own, { clock, onLost });
+      const lock = await lockDir(own, { clock, logger, onLost });
       onOpened(() => lock.release());
     }
     return { dir, walDir, spoolDir: join(dir, "snapshots") };

@@ -6,6 +6,7 @@ import { BboltReader, CorruptFileError } from "../../backup/bbolt/file-reader.ts
 import { keyValueHashOf, statusOf } from "../../backup/bbolt/hashes.ts";
 import type { RestoreOptions, RestoreResult } from "../../bootstrap/restore.ts";
 import { defaultPeerUrls } from "../../core/replica/membership/peer-urls.ts";
+import type { Logger } from "../../lib/logger.ts";
 import { shellQuote } from "../../lib/shell-quote.ts";
 import { systemClock } from "../../lib/system/system-clock.ts";
 import { openForReading } from "../../lib/system/system-read-file.ts";
@@ -92,6 +93,13 @@ const restore: Command = {
     const { BackupLocationError } = await import("../../backup/location.ts");
     using stop = onStop();
     const progress = context.progressBar("restoring");
+    const logger: Logger = {
+      log(_level, message) {
+        progress.clear();
+        context.warn(message);
+      },
+      child: () => logger,
+    };
     try {
       using source = await openRestoreSource(url, stop.signal, (bytes, totalBytes) =>
         progress.update(totalBytes ? bytes / totalBytes : 0, `${Math.floor(bytes / 1_000_000)} MB downloaded`),
@@ -106,6 +114,7 @@ const restore: Command = {
         keepsCas: recovery !== undefined || new PkiDir(memberPkiDirOf(context, member.dataDir)).canSign,
         skipsHashCheck: context.flags.boolean("skip-hash-check"),
         clock: systemClock,
+        logger,
         signal: stop.signal,
         onProgress: (part) => progress.update(part, `${Math.floor(part * megabytes)} of ${Math.ceil(megabytes)} MB`),
       });

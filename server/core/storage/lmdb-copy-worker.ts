@@ -14,6 +14,7 @@ import {
   synchronousCommit,
   toStorageError,
 } from "./lmdb-environment.ts";
+import { isFailedOpen } from "./open-guard.ts";
 import { tableNames } from "./tables.ts";
 
 export interface CopyWorkerData {
@@ -27,7 +28,12 @@ export interface CopyWorkerData {
 export type CopyMessage =
   | { readonly kind: "progress"; readonly copiedRows: number; readonly totalRows: number }
   | { readonly kind: "done" }
-  | { readonly kind: "failed"; readonly code: StorageErrorCode; readonly message: string };
+  | {
+      readonly kind: "failed";
+      readonly code: StorageErrorCode;
+      readonly message: string;
+      readonly environmentDir?: string;
+    };
 
 /** Bounds the dirty pages in memory, and how long one fsync of the copy can delay an fsync of the WAL. */
 const transactionBytes = 8 * 2 ** 20;
@@ -94,7 +100,7 @@ async function main(): Promise<void> {
     post({ kind: "done" });
   } catch (cause) {
     const { code, message } = toStorageError(cause, "failed to copy rows", freeBytes);
-    post({ kind: "failed", code, message });
+    post({ kind: "failed", code, message, ...(isFailedOpen(cause) && { environmentDir: cause.environmentDir }) });
   } finally {
     for (const environment of [target, source]) if (environment !== undefined) await closeLmdbEnvironment(environment);
   }

@@ -5,6 +5,7 @@ import type { Logger } from "../../lib/logger.ts";
 import { startThread } from "../../lib/system/system-thread.ts";
 import { StorageError } from "./backend.ts";
 import type { CopyMessage, CopyWorkerData } from "./lmdb-copy-worker.ts";
+import { announceOpen, isFailedOpen, recordFailedOpen } from "./open-guard.ts";
 
 export interface CopyOptions extends Omit<CopyWorkerData, "aborted"> {
   /** Receives a progress line every few seconds. */
@@ -21,6 +22,7 @@ export async function copyStore({ logger, signal, ...options }: CopyOptions): Pr
   // The worker does not yield, and terminating it would leave its write transaction open.
   const aborted = new Int32Array(new SharedArrayBuffer(4));
   const abort = (): number => Atomics.store(aborted, 0, 1);
+  for (const dir of [options.sourceDir, options.targetDir]) announceOpen(dir, logger);
   const worker = startThread(import.meta.url, "lmdb-copy-worker", {
     workerData: { ...options, aborted } satisfies CopyWorkerData,
     resourceLimits: { maxYoungGenerationSizeMb: 4 },
@@ -29,7 +31,8 @@ export async function copyStore({ logger, signal, ...options }: CopyOptions): Pr
   worker.on("message", (message: CopyMessage) => {
     if (message.kind === "progress") {
       logger.log("info", "copying the store", { "copied-rows": message.copiedRows, "total-rows": message.totalRows });
-    } else failure = message.kind === "done" ? undefined : new StorageError(message.code, message.message);
+    } else if (isFailedOpen(message)) failure = recordFailedOpen(message, logger);
+    else failure = message.kind === "done" ? undefined : new StorageError(message.code, message.message);
   });
   signal?.addEventListener("abort", abort);
   try {

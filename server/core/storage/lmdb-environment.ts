@@ -15,7 +15,9 @@ import {
   type Transaction,
 } from "lmdb";
 import { byteStringFrom, writeByteString } from "../../lib/byte-string.ts";
+import { type Logger, silentLogger } from "../../lib/logger.ts";
 import { type DumpPages, type RowSpan, StorageError, type StorageErrorCode } from "./backend.ts";
+import { announceOpen, recordFailedOpen } from "./open-guard.ts";
 import { type TableName, tableNames } from "./tables.ts";
 
 /** A read transaction: a snapshot of the store that is valid until `done` is called. */
@@ -82,10 +84,27 @@ export function spanOf(given: Uint8Array): RowSpan {
 }
 
 /**
+ * The only caller of the library's `open`; see open-guard.ts.
+ * @throws StorageError
+ */
+export function openRoot(
+  options: RootDatabaseOptionsWithPath & { path: string },
+  logger: Logger,
+): LmdbEnvironment["root"] {
+  announceOpen(options.path, logger);
+  try {
+    return open<Buffer, string>(options);
+  } catch (cause) {
+    const { code, message } = toStorageError(cause, `failed to open the LMDB environment in ${options.path}`);
+    throw recordFailedOpen({ code, message, cause, environmentDir: options.path }, logger);
+  }
+}
+
+/**
  * Opens the store in `dir`, creating it and any missing table.
  * @throws StorageError
  */
-export function openLmdbEnvironment(dir: string): LmdbEnvironment {
+export function openLmdbEnvironment(dir: string, logger = silentLogger): LmdbEnvironment {
   let root: LmdbEnvironment["root"] | undefined;
   try {
     const rootOptions = {
@@ -98,8 +117,8 @@ export function openLmdbEnvironment(dir: string): LmdbEnvironment {
       mapSize: mapSizeBytes,
       overlappingSync: false,
       cache: false,
-    } as RootDatabaseOptionsWithPath;
-    root = open<Buffer, string>(rootOptions);
+    } as RootDatabaseOptionsWithPath & { path: string };
+    root = openRoot(rootOptions, logger);
     allocateReadBuffer(root);
     // One transaction, or each new table would cost its own fsync.
     const tables = root.transactionSync(openTables.bind(undefined, root), synchronousCommit);

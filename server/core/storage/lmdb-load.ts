@@ -3,6 +3,7 @@
 
 import { mkdir, rm } from "node:fs/promises";
 import { join } from "node:path";
+import type { Logger } from "../../lib/logger.ts";
 import { renameAsync } from "../../lib/system/system-disk.ts";
 import { StorageError } from "./backend.ts";
 import { checkFreeSpace, reserveBytesFor } from "./free-space.ts";
@@ -16,8 +17,8 @@ const transactionBytes = 16 * 2 ** 20;
  * Creates `dir`, and resolves once it holds all rows, fsynced and closed. After a failure it is removed.
  * @throws StorageError `no-space`, `corrupt` or `rolled-back`; or the error of `chunks`.
  */
-export async function loadRows(dir: string, chunks: AsyncIterable<Uint8Array>): Promise<void> {
-  const writer = new LmdbWriter(dir);
+export async function loadRows(dir: string, chunks: AsyncIterable<Uint8Array>, logger: Logger): Promise<void> {
+  const writer = new LmdbWriter(dir, logger);
   const source = chunks[Symbol.asyncIterator]();
   const spares: ArrayBuffer[] = [];
   let isDone = false;

@@ -4,8 +4,10 @@
 // file systems that support locks.
 import { existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { open, type RootDatabase } from "lmdb";
+import type { RootDatabase } from "lmdb";
+import type { Logger } from "../../lib/logger.ts";
 import { fsyncFile, systemDisk } from "../../lib/system/system-disk.ts";
+import { openRoot } from "./lmdb-environment.ts";
 
 /** The size of the reader table. It has about 60 slots, of which one is used. */
 const tableBytes = 4096;
@@ -15,13 +17,13 @@ const pageNumberBytes = 8;
  * Creates the lock's files at `path`, which must not exist. Creation is atomic, because LMDB crashes the process on a
  * truncated file. The caller must prevent concurrent calls.
  */
-export async function createLmdbLock(path: string): Promise<void> {
+export async function createLmdbLock(path: string, logger: Logger): Promise<void> {
   const temporary = `${path}-half`;
   rmSync(temporary, { recursive: true, force: true });
   mkdirSync(temporary, { mode: 0o700 });
   // Write real bytes: on a full disk, touching a hole in a memory-mapped file raises SIGBUS.
   writeFileSync(join(temporary, "lock.mdb"), Buffer.alloc(tableBytes), { mode: 0o600 });
-  await openEmpty(temporary).close();
+  await openEmpty(temporary, logger).close();
   fsyncFile(join(temporary, "data.mdb"));
   systemDisk.rename(temporary, path);
 }
@@ -30,19 +32,22 @@ export async function createLmdbLock(path: string): Promise<void> {
  * Replaces a damaged data file, which could crash LMDB at every start. It is never written, so its two meta pages differ
  * only in their page numbers. The lock itself is on the other file, so a holder keeps it.
  */
-async function repairDataFile(path: string): Promise<void> {
+async function repairDataFile(path: string, logger: Logger): Promise<void> {
   const bytes = readFileSync(join(path, "data.mdb"));
   const pageBytes = bytes.length / 2;
   if (bytes.subarray(pageNumberBytes, pageBytes).equals(bytes.subarray(pageBytes + pageNumberBytes))) return;
   const replacement = join(path, "replacement");
   rmSync(replacement, { recursive: true, force: true });
-  await createLmdbLock(replacement);
+  await createLmdbLock(replacement, logger);
   systemDisk.rename(join(replacement, "data.mdb"), join(path, "data.mdb"));
   rmSync(replacement, { recursive: true });
 }
 
-function openEmpty(path: string): RootDatabase {
-  return open({ path, encoding: "binary", maxReaders: 1, mapSize: 16 * tableBytes, overlappingSync: false });
+function openEmpty(path: string, logger: Logger): RootDatabase {
+  return openRoot(
+    { path, encoding: "binary", maxReaders: 1, mapSize: 16 * tableBytes, overlappingSync: false },
+    logger,
+  );
 }
 
 /** A held lock. It is released by `release` or when the process exits. */
@@ -60,10 +65,10 @@ export class LmdbLock {
    * attempts, and a process must not acquire it twice. Nothing else in this process may open the files at `path`,
    * because closing them releases the lock.
    */
-  static async take(path: string): Promise<LmdbLock | { readonly holder: string }> {
-    if (existsSync(join(path, "data.mdb"))) await repairDataFile(path);
-    else await createLmdbLock(path);
-    const environment = openEmpty(path);
+  static async take(path: string, logger: Logger): Promise<LmdbLock | { readonly holder: string }> {
+    if (existsSync(join(path, "data.mdb"))) await repairDataFile(path, logger);
+    else await createLmdbLock(path, logger);
+    const environment = openEmpty(path, logger);
     // The list has a header line, then one line per reader: PID, thread ID, transaction ID.
     const holder = /^\s*(\d+)\s+[0-9a-f]+\s/m.exec(environment.readerList())?.[1];
     if (holder === undefined) return new LmdbLock(environment);

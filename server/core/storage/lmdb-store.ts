@@ -54,7 +54,7 @@ export interface LmdbStoreOptions {
   readonly clock: Clock;
   readonly metrics: Metrics;
   /** Default: nothing is logged. */
-  readonly logger?: Logger;
+  readonly logger?: Logger | undefined;
   /**
    * Verifies the checksum of a row that a range contains or borders on. `reader` reads the same version of the tables.
    * Default: only pages are verified.
@@ -103,8 +103,8 @@ export class LmdbStore implements TableStore {
     mkdirSync(options.dir, { recursive: true });
     this.#generationDir = currentGeneration(options.dir);
     mkdirSync(this.#generationDir, { recursive: true, mode: 0o700 });
-    this.#environment = openLmdbEnvironment(this.#generationDir);
-    this.#writer = new LmdbWriter(this.#generationDir);
+    this.#environment = openLmdbEnvironment(this.#generationDir, this.#logger);
+    this.#writer = new LmdbWriter(this.#generationDir, this.#logger);
     this.#view = this.#newestView();
   }
 
@@ -223,7 +223,7 @@ export class LmdbStore implements TableStore {
 
   async stage(chunks: AsyncIterable<Uint8Array>): Promise<StagedRows> {
     const dir = stagingDirOf(this.#dir, ++this.#lastStagingId);
-    await loadRows(dir, chunks);
+    await loadRows(dir, chunks, this.#logger);
     return {
       commit: async (onVisible) => {
         try {
@@ -264,7 +264,7 @@ export class LmdbStore implements TableStore {
     try {
       const dir = await createGeneration(this.#dir, write);
       isCommitted = true;
-      this.#environment = openLmdbEnvironment(dir);
+      this.#environment = openLmdbEnvironment(dir, this.#logger);
       this.#generationDir = dir;
     } catch (cause) {
       if (!isCommitted && cause instanceof StorageError && cause.code !== "io") throw cause;
@@ -273,7 +273,7 @@ export class LmdbStore implements TableStore {
       });
       throw this.#failure;
     }
-    this.#writer = new LmdbWriter(this.#generationDir);
+    this.#writer = new LmdbWriter(this.#generationDir, this.#logger);
     this.#view = this.#newestView();
     const dumps = [...this.#dumps];
     const retire = async (): Promise<void> => {

@@ -3,9 +3,11 @@
 import type { Worker } from "node:worker_threads";
 import { assert } from "../../lib/assert.ts";
 import { createDeferred, type Deferred } from "../../lib/deferred.ts";
+import type { Logger } from "../../lib/logger.ts";
 import { startThread } from "../../lib/system/system-thread.ts";
 import { StorageError } from "./backend.ts";
 import type { WriterRequest, WriterResponse, WriterWorkerData } from "./lmdb-writer-worker.ts";
+import { announceOpen, isFailedOpen, recordFailedOpen } from "./open-guard.ts";
 
 /** A part of a batch, in a transferable buffer. */
 export interface Chunk {
@@ -18,6 +20,7 @@ type Success = Exclude<WriterResponse, { kind: "failed" }>;
 
 export class LmdbWriter {
   readonly #dir: string;
+  readonly #logger: Logger;
   readonly #waiting: Deferred<Success>[] = [];
   #isBatchOpen = false;
   #worker: Worker | undefined;
@@ -25,8 +28,9 @@ export class LmdbWriter {
   #failure: StorageError | undefined;
   #isClosed = false;
 
-  constructor(dir: string) {
+  constructor(dir: string, logger: Logger) {
     this.#dir = dir;
+    this.#logger = logger;
   }
 
   /**
@@ -87,15 +91,16 @@ export class LmdbWriter {
   async #request(request: WriterRequest): Promise<Success> {
     if (this.#isClosed) throw new StorageError("io", "the store is closed");
     if (this.#failure !== undefined) throw this.#failure;
+    const worker = this.#startedWorker();
     const response = createDeferred<Success>();
     this.#waiting.push(response);
-    const worker = this.#startedWorker();
     worker.postMessage(request, "buffer" in request ? [request.buffer] : []);
     return response.promise;
   }
 
   #startedWorker(): Worker {
     if (this.#worker !== undefined) return this.#worker;
+    announceOpen(this.#dir, this.#logger);
     const worker = startThread(import.meta.url, "lmdb-writer-worker", {
       workerData: { dir: this.#dir } satisfies WriterWorkerData,
       // The worker handles one chunk at a time and retains nothing, so a small young generation is enough.
@@ -108,6 +113,7 @@ export class LmdbWriter {
       else waiting?.resolve(response);
     });
     const onExit = (cause: unknown): void => {
+      if (isFailedOpen(cause)) this.#failure = recordFailedOpen(cause, this.#logger);
       this.#failure ??= new StorageError("io", "the store's writer thread exited", { cause });
       for (const waiting of this.#waiting.splice(0)) waiting.reject(this.#failure);
     };

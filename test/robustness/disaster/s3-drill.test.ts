@@ -119,7 +119,7 @@ test("services survive the loss of all three members and a restore from S3", lon
         recoveryKey,
         ...flags,
       );
-      assert.match(text, new RegExp(`^Restored s3://.*-r${saved}\\.db`));
+      assert.match(text, new RegExp(`^Restored s3://.*-r${saved}\\.db`, "m"));
       assert.match(await startCluster(), /recovery key \S+ remains valid/);
       await untilThreeVoters();
     },

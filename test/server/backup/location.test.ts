@@ -416,7 +416,7 @@ test("an S3 prefix lists only complete, verified backups", async (t) => {
   const restore = async (url: string): Promise<string> =>
     (await runInProcess(["snapshot", "restore", url, "--exact", `--data-dir=${join(tempDir(t), "data")}`])).stderr;
   for (const url of [s3.url("scheduled"), urls.at(-1)!])
-    assert((await restore(url)).startsWith(`Restored ${urls.at(-1)} `));
+    assert((await restore(url)).includes(`Restored ${urls.at(-1)} `));
   assert.match(await restore(s3.url("scheduled/missing.db")), /failed to download s3:.*missing\.db/);
   assert.match(await restore(s3.url("empty")), /failed to choose a backup: there is none/);
 

@@ -105,7 +105,7 @@ test("clusters with one cluster ID save and prune only their own backups, and re
   assert.equal((await restore(t, production.saved().at(-1)!)).status, 0);
 
   for (const path of staging.saved().slice(2)) rmSync(path);
-  assert((await restore(t, location)).stderr.startsWith(`Restored ${production.saved().at(-1)} `));
+  assert((await restore(t, location)).stderr.includes(`Restored ${production.saved().at(-1)} `));
   await production.skipMinutes(1);
   assert.doesNotMatch(await production.doctor(), /backup\.foreign/);
 });

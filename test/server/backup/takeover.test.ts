@@ -176,7 +176,7 @@ describe("snapshot restore", { concurrency: true }, () => {
     assert.match(await restore(), /failed to choose a backup: there is none in/);
     add(1000, 9);
     const latest = add(2000, 10);
-    assert((await restore()).startsWith(`Restored ${latest} `));
+    assert((await restore()).includes(`Restored ${latest} `));
     writeFileSync(join(backups, "README.txt"), "not a snapshot");
     for (const name of ["manual.db", "before-upgrade"]) {
       writeFileSync(join(backups, name), emptySnapshot());
