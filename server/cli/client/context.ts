@@ -2,7 +2,7 @@
 
 import type { CallOptions, Client, ClientOptions } from "../../../sdk/index.ts";
 import type { RpcMethod } from "../../../sdk/internal.ts";
-import type { Done, Printable } from "../printers/printable.ts";
+import type { Done, Printable, PrintableKind } from "../printers/printable.ts";
 import type { Printer } from "../printers/printer.ts";
 import type { CommandTable } from "./command-description.ts";
 import { badArguments } from "./command-error.ts";
@@ -51,6 +51,11 @@ export class CommandContext implements AsyncDisposable {
   expectAtMost(max: number, message: string): void {
     if (this.args.length <= max) return;
     throw badArguments(`${message}, got ${this.args.length}; quote arguments that contain spaces`);
+  }
+
+  /** @throws CommandError if the selected output format does not support this kind of result. */
+  checkPrintable(kind: PrintableKind): void {
+    this.#printer.check(kind);
   }
 
   /** Prints a result in the selected output format. */

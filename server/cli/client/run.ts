@@ -14,6 +14,7 @@ import { FlagValues } from "./flag-values.ts";
 import { globalFlags } from "./global-flags.ts";
 import type { Io } from "./io.ts";
 import { Output } from "./output.ts";
+import { checkResultFormat } from "./output-format.ts";
 import { flagsOf, type Parsed, parseCommand, UsageError } from "./parse-command.ts";
 import { scopeOf } from "./scope.ts";
 import { resolveNamespace, selectContext, targetNotice } from "./select-context.ts";
@@ -61,10 +62,10 @@ async function runCommand(
   if (prefixWarning) io.errors.write(`${prefixWarning}\n`);
   const namespace = selection === undefined ? "" : resolveNamespace(command.name, flags);
   const notice = selection && targetNotice(command.name, flags, selection, namespace);
-  const printer = command.isStandalone
-    ? await createPrinter("simple", false)
-    : await createPrinter(flags.string("write-out"), flags.boolean("hex"));
+  const format = flags.isSet("write-out") ? flags.string("write-out") : "simple";
+  const printer = await createPrinter(format, !command.isStandalone && flags.boolean("hex"));
   await using context = new CommandContext({ commandTable, args, dashAt, flags, io, out, namespace }, printer);
+  checkResultFormat(command.name, context);
   if (notice !== undefined) context.warn(notice);
   try {
     await command.run(context);

@@ -30,7 +30,7 @@ import {
   rolePrefix,
 } from "../credentials/app-permissions.ts";
 import { revocationFlags, revoke } from "../credentials/revocation.ts";
-import { checkOutputFormat, lines, print, table } from "../printers/report.ts";
+import { lines, print, table } from "../printers/report.ts";
 
 /** Whether one name is a parent path of the other. */
 const areNested = (a: string, b: string): boolean => a.startsWith(`${b}/`) || b.startsWith(`${a}/`);
@@ -104,7 +104,6 @@ const create: Command = {
     const { name, user, role } = identityOf(context, "create");
     const grants = grantsOf(context, name);
     const permissions = grants.map(permissionOf);
-    checkOutputFormat(context);
     const path = outputPathOf(context, user);
     const client = await context.client();
     const { users, roles } = client.auth;
@@ -170,7 +169,6 @@ const reissue: Command = {
   async run(context) {
     const { flags } = context;
     const { name, user } = identityOf(context, "reissue");
-    checkOutputFormat(context);
     const path = outputPathOf(context, user);
     const client = await context.client();
     const action = "reissue the file of";
@@ -231,7 +229,6 @@ const revokeFiles: Command = {
   flags: revocationFlags,
   async run(context) {
     const { user } = identityOf(context, "revoke");
-    checkOutputFormat(context);
     const client = await context.client();
     await requireRole(client, user, "revoke the files of");
     if (await hasManagedCertificates(client)) {
@@ -252,7 +249,6 @@ const list: Command = {
   summary: "Lists the applications in the namespace, with their permissions",
   async run(context) {
     context.expectAtMost(0, "app list takes no arguments");
-    checkOutputFormat(context);
     const entries = (await listApplications(await context.client()))
       .filter(({ user }) => user.startsWith(context.namespace))
       .map(({ user, permissions }) => ({
@@ -274,7 +270,6 @@ const remove: Command = {
   details: "Its keys stay. Its files remain invalid if you create an application of the same name.",
   async run(context) {
     const { user, role } = identityOf(context, "delete");
-    checkOutputFormat(context);
     const client = await context.client();
     await requireRole(client, user, "delete");
     await client.auth.users.delete(user).catch(ignoreCodes("NOT_FOUND"));

@@ -15,6 +15,7 @@ import { flag } from "../client/command-description.ts";
 import { badArguments, CommandError } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";
 import { callExtension } from "../client/extension-call.ts";
+import { checkWritable } from "../client/output-file.ts";
 import { confirm } from "../client/prompt.ts";
 import {
   asOwnerOf,
@@ -68,14 +69,15 @@ const issue: Command = {
   run: explained("issue the certificate", async (context) => {
     const user = context.onlyArgument("cert issue takes one user name");
     const dir = ownDir(context);
+    const out = context.flags.string("output") || `${encodeURIComponent(user)}-cert`;
+    const files = { cacert: join(out, "ca.pem"), cert: join(out, "cert.pem"), key: join(out, "key.pem") };
+    for (const path of Object.values(files)) checkWritable(path);
     const { ca, cert, key, serialNumber, expires } = await issueCertificate(
       context,
       dir,
       user,
       context.flags.boolean("renewable"),
     );
-    const out = context.flags.string("output") || `${encodeURIComponent(user)}-cert`;
-    const files = { cacert: join(out, "ca.pem"), cert: join(out, "cert.pem"), key: join(out, "key.pem") };
     await writePrivateFile(files.cacert, ca);
     await writePrivateFile(files.key, key);
     await writePrivateFile(files.cert, cert);
@@ -192,6 +194,7 @@ const createCa: Command = {
   summary: "Creates a new peer CA and client CA in <dir>/ca, for --shared-ca-dir or rotate-ca",
   run: explained("create the CAs", async (context) => {
     const path = context.onlyArgument("cert create-ca takes one directory");
+    if (path === "") throw badArguments("cert create-ca takes one directory");
     if (existsSync(caDirOf(path))) throw new Error(`${caDirOf(path)} exists`);
     await new PkiDir(path).createAuthorities(Date.now());
     await print(context, { dir: caDirOf(path) }, () => `Created the CAs in ${caDirOf(path)}\n`);

@@ -20,7 +20,7 @@ import type { CommandContext } from "../client/context.ts";
 import { globalFlags } from "../client/global-flags.ts";
 import { promptPassword } from "../client/prompt.ts";
 import { clusterSettingOf, currentContextOf, currentFileOf, labelOf } from "../client/select-context.ts";
-import { checkOutputFormat, lines, print, table } from "../printers/report.ts";
+import { lines, print, table } from "../printers/report.ts";
 
 const tlsFlags = { cacert: "ca", cert: "cert", key: "key" } as const;
 const storedFlags = [
@@ -33,13 +33,12 @@ const storedFlags = [
   ...Object.keys(tlsFlags),
 ];
 
-/** Rejects the global flags that a `context` command would ignore, and an unsupported output format. */
+/** Rejects the global flags that a `context` command would ignore. */
 function checkFlags(context: CommandContext, accepted: readonly string[] = []): void {
   const unused = globalFlags.find(
     ({ name }) => context.flags.isGiven(name) && !["write-out", ...accepted].includes(name),
   );
   if (unused !== undefined) throw badArguments(`this context command does not accept --${unused.name}`);
-  checkOutputFormat(context);
 }
 
 function nameOf(context: CommandContext, verb: string): string {

@@ -32,7 +32,10 @@ export const commands: readonly Command[] = [
 async function run(context: CommandContext): Promise<void> {
   const [name, ...command] = context.args;
   if (name === undefined) throw badArguments("lock takes a lock name argument and an optional command to execute");
-  if (command.length === 0) rejectProgramFlags(context, "a command");
+  if (command.length === 0) {
+    rejectProgramFlags(context, "a command");
+    context.checkPrintable("get");
+  }
   using stop = onStop();
   const client = await context.client();
   await using session = await openSession(client, { ttl: `${Number(context.flags.integer("ttl"))}s` });

@@ -8,7 +8,7 @@ import type { Command } from "../client/command.ts";
 import { CommandError } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";
 import { onStop } from "../client/until-signal.ts";
-import { checkOutputFormat, lines, print } from "../printers/report.ts";
+import { lines, print } from "../printers/report.ts";
 
 export const commands: readonly Command[] = [
   {
@@ -25,7 +25,6 @@ export const commands: readonly Command[] = [
 
 async function run(context: CommandContext): Promise<void> {
   const name = context.onlyArgument("queue retry requires one name: run quorate queue retry NAME");
-  checkOutputFormat(context);
   const client = await context.client();
   const queue = new Queue(client, name);
   const counts = await queue.inspect(context.callOptions);

@@ -3,6 +3,7 @@ import { readFile } from "node:fs/promises";
 import { buffer } from "node:stream/consumers";
 import type { QuotaListResponse } from "../../../proto/gen/quoratepb/quota.ts";
 import { sleep, systemClock } from "../../../sdk/internal/clock.ts";
+import { maxPrefixBytes, maxQuotas } from "../../core/state/quota/quota-table.ts";
 import { size } from "../../tools/diagnostics/finding.ts";
 import type { Command } from "../client/command.ts";
 import { flag } from "../client/command-description.ts";
@@ -11,7 +12,7 @@ import type { CommandContext } from "../client/context.ts";
 import { callExtension } from "../client/extension-call.ts";
 import { prefixText, quotaMethods } from "../client/quota-calls.ts";
 import { toBytes } from "../client/raw-text.ts";
-import { checkOutputFormat, lines, print, table } from "../printers/report.ts";
+import { lines, print, table } from "../printers/report.ts";
 
 /** The JSON forms, as listed and exported. A limit of 0 means none. */
 interface QuotaLimits {
@@ -51,14 +52,12 @@ const rateLimitsOf = ({ rateLimits }: QuotaListResponse): UserLimits[] =>
 
 /** Returns whether the prefix had a quota. */
 async function setQuota(context: CommandContext, { prefix, maxKeys, maxBytes }: QuotaLimits): Promise<boolean> {
-  checkOutputFormat(context);
   const request = { prefix: toBytes(prefix), maxKeys: BigInt(maxKeys), maxBytes: BigInt(maxBytes) };
   return (await callExtension(context, feature, quotaMethods.quotaSet, request)).existed;
 }
 
 /** Returns whether the user had a limit. */
 async function setRateLimit(context: CommandContext, limits: UserLimits): Promise<boolean> {
-  checkOutputFormat(context);
   const { existed, warning } = await callExtension(context, feature, quotaMethods.rateLimitSet, {
     user: limits.user,
     requestsPerSecond: BigInt(limits.requestsPerSecond),
@@ -164,6 +163,15 @@ function parseExport(bytes: Uint8Array): { readonly quotas: QuotaLimits[]; reado
   };
 }
 
+/** The member would reject only the quota that exceeds a limit, after it has set the earlier ones. */
+async function checkQuotasFit(context: CommandContext, quotas: readonly QuotaLimits[]): Promise<void> {
+  const added = quotas.filter(({ maxKeys, maxBytes }) => maxKeys > 0 || maxBytes > 0);
+  const prefixes = new Set([...quotasOf(await list(context)), ...added].map(({ prefix }) => prefix));
+  if (prefixes.size <= maxQuotas && added.every(({ prefix }) => toBytes(prefix).length <= maxPrefixBytes)) return;
+  const cause = `a cluster has at most ${maxQuotas} quotas, with prefixes of at most ${maxPrefixBytes} bytes`;
+  throw new CommandError(`failed to import: ${cause}`, exitStatus.invalidInput);
+}
+
 const defaultFlag = flag.boolean("default", "Select the limit of each user that has none of its own");
 
 export const commands: readonly Command[] = [
@@ -242,6 +250,7 @@ export const commands: readonly Command[] = [
         throw new CommandError(`failed to read ${file}: ${error.message}`, exitStatus.io);
       });
       const { quotas, rateLimits } = parseExport(bytes);
+      await checkQuotasFit(context, quotas);
       for (const quota of quotas) await setQuota(context, quota);
       for (const limits of rateLimits) await setRateLimit(context, limits);
       const prefixes = quotas.map(({ prefix }) => prefix);

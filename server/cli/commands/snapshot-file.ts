@@ -1,7 +1,7 @@
 // `snapshot status`, `snapshot restore` and `hashkv`: offline operations on a snapshot file.
 
 import { statSync } from "node:fs";
-import { resolve } from "node:path";
+import { join, resolve } from "node:path";
 import { BboltReader, CorruptFileError } from "../../backup/bbolt/file-reader.ts";
 import { keyValueHashOf, statusOf } from "../../backup/bbolt/hashes.ts";
 import type { RestoreOptions, RestoreResult } from "../../bootstrap/restore.ts";
@@ -18,6 +18,7 @@ import { flag } from "../client/command-description.ts";
 import { badArguments, CommandError } from "../client/command-error.ts";
 import { readInputFile } from "../client/connect.ts";
 import type { CommandContext } from "../client/context.ts";
+import { checkWritable } from "../client/output-file.ts";
 import { onStop } from "../client/until-signal.ts";
 import { defaultDataDir, defaultPkiDir } from "../install/unit.ts";
 import { programName } from "../program-name.ts";
@@ -139,6 +140,8 @@ function recoveryOf(context: CommandContext, dataDir: string): RestoreOptions["r
   const key = isInline ? flags.string("recovery-key") : readInputFile(flags.string("recovery-key-file")).toString();
   const pkiDir = memberPkiDirOf(context, dataDir);
   if (isInside(dataDir, pkiDir)) throw badArguments("--pki-dir must be outside the data directory");
+  // The CAs are restored before the data.
+  checkWritable(join(dataDir, "probe"));
   return { key, pkiDir };
 }
 

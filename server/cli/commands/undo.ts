@@ -12,7 +12,7 @@ import { confirm } from "../client/prompt.ts";
 import { toBytes } from "../client/raw-text.ts";
 import { onStop, type StopSignals } from "../client/until-signal.ts";
 import { withNpxPrefix } from "../npx-prefix.ts";
-import { checkOutputFormat, lines, print, table } from "../printers/report.ts";
+import { lines, print, table } from "../printers/report.ts";
 import {
   type Action,
   applyBatch,
@@ -71,7 +71,6 @@ async function run(context: CommandContext): Promise<void> {
   if (!flags.isGiven("prefix") || flags.string("to") === "")
     throw badArguments("undo requires --prefix and --to, for example: undo --prefix /app/ --to 10m");
   const mode = modeOf(context);
-  checkOutputFormat(context);
 
   const range = await resolveRange(context);
   if (mode !== "yes") {

@@ -7,7 +7,7 @@ import { flag } from "../client/command-description.ts";
 import { badArguments, CommandError, exitStatus } from "../client/command-error.ts";
 import { readInputFile } from "../client/connect.ts";
 import type { CommandContext } from "../client/context.ts";
-import { checkOutputFormat, escapeControls } from "../printers/report.ts";
+import { escapeControls } from "../printers/report.ts";
 
 /** There is no flag for the keys themselves, because other users can read a command line. */
 export const keysFlag = flag.string(
@@ -64,8 +64,6 @@ export const configCommand = ({ maxArguments = 1, run, ...description }: ConfigC
     const [name] = context.args;
     if (!name) throw badArguments(`${description.name} requires a name: run quorate config list to see all names`);
     context.expectAtMost(maxArguments, `${description.name} takes ${description.usage}`);
-    // Reject an unsupported format before anything is changed.
-    checkOutputFormat(context);
     await run(context, name).catch((error: unknown) => {
       throw toCommandError(error);
     });

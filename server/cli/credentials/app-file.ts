@@ -17,7 +17,8 @@ import { flag } from "../client/command-description.ts";
 import { badArguments, CommandError, exitStatus } from "../client/command-error.ts";
 import { readTls, withScheme } from "../client/connect.ts";
 import type { CommandContext } from "../client/context.ts";
-import { issueCertificate, minRenewableTtlMs } from "./certificates.ts";
+import { checkWritable } from "../client/output-file.ts";
+import { checkCertificateRequest, issueCertificate, minRenewableTtlMs } from "./certificates.ts";
 import { pkiDirOf } from "./local-credentials.ts";
 import { revokeAllOf } from "./revocation.ts";
 
@@ -160,12 +161,14 @@ async function newCertificate(
   // Only its record identifies a certificate from a replaced CA.
   const isRecorded = records.some(({ serialNumber }) => serialNumber === held?.serialNumber);
   if (old !== undefined && !isTrusted && !isRecorded) throw foreignFile(request);
+  const ttlMs = hasUser && !context.flags.isSet("ttl") ? latestTtlMsOf(records) : undefined;
+  checkCertificateRequest(dir, user, true, ttlMs ?? context.flags.durationMs("ttl"));
+  if (request.path !== undefined) checkWritable(request.path);
   // A user that was deleted before the cluster could store revocations has left valid certificates.
   if (!hasUser && records.some(({ isRevoked }) => !isRevoked)) {
     await revokeAllOf(context, user);
     context.warn(`Revoked the earlier certificates of ${user}.`);
   }
-  const ttlMs = hasUser && !context.flags.isSet("ttl") ? latestTtlMsOf(records) : undefined;
   const { ca, cert, key } = await issueCertificate(context, dir, user, true, ttlMs);
   return { ca, cert, key };
 }

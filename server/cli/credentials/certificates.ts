@@ -43,6 +43,18 @@ export async function asOwnerOf<T>(dir: PkiDir, work: () => Promise<T>): Promise
 /** A client renews after half of the lifetime, and needs time to retry. */
 export const minRenewableTtlMs = 10_000;
 
+/** @throws CommandError if {@link issueCertificate} would reject these arguments. */
+export function checkCertificateRequest(dir: PkiDir, user: string, isRenewable: boolean, ttlMs: number): void {
+  // RFC 5280 limits a common name to 64 characters.
+  if (!/^\P{Cc}{1,64}$/u.test(user)) throw badArguments("invalid user name: expected 1 to 64 printable characters");
+  const { certificate } = dir.authority("client");
+  if (ttlMs <= 0 || Date.now() + ttlMs > expiryMsOf(certificate)) {
+    throw badArguments(`--ttl must be positive and end before the CA expires at ${expiryOf(certificate)}`);
+  }
+  if (isRenewable && ttlMs < minRenewableTtlMs)
+    throw badArguments("--ttl must be at least 10s for a renewable certificate");
+}
+
 /**
  * Signs a client certificate, by default for the lifetime in --ttl, and records it in the directory's cluster. A failure to record
  * it is only a warning, because certificates must be obtainable while the cluster is down.
@@ -54,18 +66,12 @@ export async function issueCertificate(
   isRenewable: boolean,
   ttlMs = context.flags.durationMs("ttl"),
 ) {
-  // RFC 5280 limits a common name to 64 characters.
-  if (!/^\P{Cc}{1,64}$/u.test(user)) throw badArguments("invalid user name: expected 1 to 64 printable characters");
+  checkCertificateRequest(dir, user, isRenewable, ttlMs);
   // Renew a CA that is not yet valid first: the client gets a copy of it and would keep that.
   if (isNotYetValid(dir.authority("client").certificate, Date.now()))
     await asOwnerOf(dir, () => dir.renewAuthorities(Date.now()));
   const authority = dir.authority("client");
   const nowMs = Date.now();
-  if (ttlMs <= 0 || nowMs + ttlMs > expiryMsOf(authority.certificate)) {
-    throw badArguments(`--ttl must be positive and end before the CA expires at ${expiryOf(authority.certificate)}`);
-  }
-  if (isRenewable && ttlMs < minRenewableTtlMs)
-    throw badArguments("--ttl must be at least 10s for a renewable certificate");
   const { privateKey, publicKey } = generateKeys();
   const unit = isRenewable ? renewableUnit(ttlMs) : "client";
   const warn = (error: Error): undefined => {

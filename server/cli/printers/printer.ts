@@ -15,6 +15,8 @@ export type Format = keyof typeof formats;
 
 export interface Printer {
   readonly format: Format;
+  /** @throws CommandError if the format does not support this kind. */
+  check(kind: PrintableKind): void;
   print(answer: Printable): string | Uint8Array;
 }
 
@@ -24,12 +26,10 @@ export async function createPrinter(format: string, isHex: boolean): Promise<Pri
   const known = format as Format;
   const views: { readonly [Kind in PrintableKind]?: (answer: never, isHex: boolean) => string | Uint8Array } =
     await formats[known]();
-  return {
-    format: known,
-    print(answer) {
-      const view = views[answer.kind];
-      if (view === undefined) throw new CommandError(`${known} not supported as output format`, exitStatus.unsupported);
-      return view(answer as never, isHex);
-    },
+  const viewOf = (kind: PrintableKind) => {
+    const view = views[kind];
+    if (view === undefined) throw new CommandError(`${known} not supported as output format`, exitStatus.unsupported);
+    return view;
   };
+  return { format: known, check: viewOf, print: (answer) => viewOf(answer.kind)(answer as never, isHex) };
 }

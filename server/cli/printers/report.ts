@@ -3,11 +3,7 @@ import { CommandError, exitStatus } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";
 import { drawTable } from "./table.ts";
 
-/**
- * A command that changes something calls this first, so that it does not fail after the change, when it prints the result.
- *
- * @throws CommandError if --write-out names a format other than json, simple or table.
- */
+/** @throws CommandError if --write-out names a format other than json, simple or table. */
 export function checkOutputFormat({ format }: CommandContext): void {
   if (format === "json" || format === "simple" || format === "table") return;
   throw new CommandError(`${format} not supported as output format`, exitStatus.unsupported);

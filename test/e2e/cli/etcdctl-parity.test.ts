@@ -59,6 +59,9 @@ async function compare(target: Target, some: readonly Row[], etcdctl?: string): 
         ? withServerVersion(recorded.answers[row.text]![nth]!)
         : runRow(etcdctl, theirs.endpoint, row),
     ]);
+    // etcdctl makes the change before it rejects the format, and later rows depend on that change.
+    if (/^(put -w table|-w table lease grant) /.test(row.text))
+      await runRow(undefined, ours.endpoint, { ...row, args: [...row.args, "-w", "simple"] });
     if (isSame(found, expected) || allowed(row.text, found, expected)) continue;
     differences.push({ row: row.text, found, expected });
   }

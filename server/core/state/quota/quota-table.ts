@@ -32,8 +32,8 @@ export interface Quota extends Usage {
 }
 
 const rowPrefix = "quota/";
-const maxQuotas = 1000;
-const maxPrefixBytes = 1024;
+export const maxQuotas = 1000;
+export const maxPrefixBytes = 1024;
 const none: readonly Quota[] = [];
 
 /**

@@ -1,0 +1,18 @@
+// Checks an output path before a command changes anything.
+import { mkdtempSync, rmdirSync, statSync } from "node:fs";
+import { dirname, join, resolve } from "node:path";
+import { CommandError, exitStatus } from "./command-error.ts";
+
+/** @throws CommandError unless a file can be created or replaced at `path`, with any missing parent directories. */
+export function checkWritable(path: string): void {
+  const find = (name: string) => statSync(name, { throwIfNoEntry: false });
+  try {
+    if (find(path)?.isDirectory()) throw new Error("it is a directory");
+    let dir = dirname(resolve(path));
+    while (find(dir) === undefined && dir !== dirname(dir)) dir = dirname(dir);
+    // Permissions alone do not show whether the file system accepts a new entry.
+    rmdirSync(mkdtempSync(join(dir, ".quorate-")));
+  } catch (cause) {
+    throw new CommandError(`failed to write ${path}: ${(cause as Error).message}`, exitStatus.io, { cause });
+  }
+}
