@@ -1,12 +1,21 @@
 // Replaces the data of a member that is corrupt or has lost data: records the verdict, waits for the leader's grant and
-// sets the data aside. The member then joins like one whose disk was wiped. Nothing here opens the store or the WAL.
+// sets the data aside. The member then joins like one whose disk was wiped. Nothing here opens LMDB or the WAL.
 import { join } from "node:path";
 import { LostEntriesError } from "../core/raft/lost-entries.ts";
 import { CorruptStoreError, isCorruption } from "../core/replica/maintenance/corruption-handler.ts";
+import { unreadableText } from "../core/storage/backend.ts";
 import { hasIdentity, MissingDataError, recoveryAdvice, StartError } from "../datadir/identity.ts";
-import { type Damage, isQuarantined, quarantineDamaged, quarantinePathOf, readDamage } from "../datadir/quarantine.ts";
+import {
+  type Damage,
+  isQuarantined,
+  liftQuarantine,
+  quarantineDamaged,
+  quarantinePathOf,
+  readDamage,
+} from "../datadir/quarantine.ts";
 import { type DataDirs, setAside, setAsideName } from "../datadir/set-aside.ts";
 import { checkWalDir, defaultWalDir, hasDefaultWal } from "../datadir/wal-dir.ts";
+import { sleep } from "../lib/sleep.ts";
 import { hasDirectoryId } from "../peers/known-directories.ts";
 import { Joiner, type JoinerOptions } from "./join.ts";
 import { openDirectories } from "./register-data-dir.ts";
@@ -18,7 +27,13 @@ export class RepairRequiredError extends StartError {}
 export interface RepairOptions extends JoinerOptions, DataDirs {
   /** @throws MissingDataError if the store's file is missing. */
   readonly checkStoreExists: () => void;
+  /** Reads and verifies all pages of the store's file, without LMDB. */
+  readonly checkStore?: () => Promise<void> | undefined;
 }
+
+/** The delay before an unreadable store is read again. A repair comes first, because the disk may be failing. */
+const recheck = { minMs: 10_000, maxMs: 60_000 } as const;
+const isReadable = Symbol("readable");
 
 /** Whether an error shows that this member's data is corrupt, or lacks entries that it has acknowledged. */
 export const isDamage = (error: unknown): error is Error => error instanceof LostEntriesError || isCorruption(error);
@@ -64,7 +79,16 @@ export async function repairIfNeeded(options: RepairOptions): Promise<void> {
   const asItIs = damage.isUsable ? ` To start this member as it is, delete ${quarantinePathOf(dir)}.` : "";
   const advice = `Its data is unchanged. ${recoveryAdvice}${asItIs}`;
   const freeBytes = (): number => Math.min(disk.freeBytes(dir), disk.freeBytes(walDir));
-  const rejection = await new Joiner(options, { ...record, remedy: advice }).requestRepair(freeBytes);
+  const decided = new AbortController();
+  const signal = AbortSignal.any([options.signal, decided.signal]);
+  const rejection = await Promise.race([
+    new Joiner({ ...options, signal }, { ...record, remedy: advice }).requestRepair(freeBytes),
+    ...(damage.cause.includes(unreadableText) ? [waitUntilReadable(options, signal)] : []),
+  ]).finally(() => decided.abort());
+  if (rejection === isReadable) {
+    logger.log("warn", "the store is readable again and no repair was granted; starting with this data", fields);
+    return liftQuarantine(disk, dir);
+  }
   if (rejection !== undefined)
     throw new StartError(`failed to repair this member (${damage.cause}): ${rejection}. ${advice}`);
   await setAside(options);
@@ -75,6 +99,24 @@ export async function repairIfNeeded(options: RepairOptions): Promise<void> {
     outcome: "success",
     path,
   });
+}
+
+/**
+ * A read error that is transient may stop a majority, which leaves no leader to grant a repair. Such a member has all its
+ * entries and has flushed nothing since the error, so it is as safe to start as after a crash.
+ */
+async function waitUntilReadable(options: RepairOptions, signal: AbortSignal): Promise<typeof isReadable> {
+  const { clock, logger, checkStore } = options;
+  for (let delayMs: number = recheck.minMs; ; delayMs = Math.min(2 * delayMs, recheck.maxMs)) {
+    await sleep(clock, delayMs, signal);
+    signal.throwIfAborted();
+    try {
+      await checkStore?.();
+      return isReadable;
+    } catch (error) {
+      logger.log("warn", "failed to verify the store; retrying", { error: (error as Error).message });
+    }
+  }
 }
 
 /**

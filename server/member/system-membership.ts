@@ -160,6 +160,7 @@ export async function repairOverNetwork(
     dir,
     walDir,
     send: newMemberSender(context, dir, tls),
+    checkStore: () => env.checkStore?.(dir),
     checkStoreExists: () => env.checkStoreExists?.(dir),
     onWait,
     randomId,

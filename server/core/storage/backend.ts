@@ -231,3 +231,14 @@ export class CorruptRecordError extends Error {
     super(`corrupt record in table ${table}, key ${Buffer.from(key.slice(0, 64), "latin1").toString("hex")}`);
   }
 }
+
+/** Also identifies the cause in a quarantine; see bootstrap/repair.ts. */
+export const unreadableText = "failed to read the store's file: EIO";
+
+/** The disk failed to return a page. That may be a bad sector or a transient error. */
+export class UnreadablePageError extends CorruptRecordError {
+  constructor() {
+    super("", "");
+    this.message = unreadableText;
+  }
+}

@@ -16,7 +16,7 @@ import {
 } from "lmdb";
 import { byteStringFrom, writeByteString } from "../../lib/byte-string.ts";
 import { type Logger, silentLogger } from "../../lib/logger.ts";
-import { type DumpPages, type RowSpan, StorageError, type StorageErrorCode } from "./backend.ts";
+import { CorruptRecordError, type DumpPages, type RowSpan, StorageError, type StorageErrorCode } from "./backend.ts";
 import { announceOpen, recordFailedOpen } from "./open-guard.ts";
 import { type TableName, tableNames } from "./tables.ts";
 
@@ -221,6 +221,7 @@ export function toStorageError(
   else if (platform === "win32" && windowsNoSpaceCodes.has(number)) code = "no-space";
   else if (shortWriteCodes.has(number) && freeBytes() < largestWriteBytes) code = "no-space";
   else if (
+    cause instanceof CorruptRecordError ||
     corruptCodes.has(number) ||
     /MDB_(CORRUPTED|PAGE_NOTFOUND|INVALID|VERSION_MISMATCH|INCOMPATIBLE)/.test(error.message)
   ) {

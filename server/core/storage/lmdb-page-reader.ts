@@ -16,7 +16,7 @@
 import { readSync } from "node:fs";
 import { endianness } from "node:os";
 import { putRange } from "../../lib/wire/wire-put.ts";
-import { StorageError } from "./backend.ts";
+import { StorageError, UnreadablePageError } from "./backend.ts";
 import type { BatchEncoder } from "./batch-codec.ts";
 import { type TableName, tableNames } from "./tables.ts";
 
@@ -189,7 +189,7 @@ export class TableScan {
   #read(target: Buffer, at: number, length: number, offset: number): void {
     const { descriptor, sizeBytes } = this.#file;
     if (offset >= sizeBytes || !readFully(descriptor, target.subarray(at, at + length), offset))
-      throw this.#corrupt("a page is unreadable or outside the file");
+      throw this.#corrupt("a page is outside the file");
   }
 
   #corrupt(cause: string): StorageError {
@@ -197,13 +197,16 @@ export class TableScan {
   }
 }
 
-/** Fills `target` from a file. Returns false if the file ends before that, or has a bad sector there. */
+/**
+ * Fills `target` from a file. Returns false if the file ends before that.
+ * @throws UnreadablePageError
+ */
 export function readFully(descriptor: number, target: Uint8Array, position: number): boolean {
   if (!Number.isSafeInteger(position + target.length)) return false;
   try {
     return readSync(descriptor, target, 0, target.length, position) === target.length;
   } catch (error) {
-    if ((error as NodeJS.ErrnoException).code === "EIO") return false;
+    if ((error as NodeJS.ErrnoException).code === "EIO") throw new UnreadablePageError();
     throw error;
   }
 }

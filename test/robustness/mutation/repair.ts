@@ -79,8 +79,8 @@ export const repairMutants: readonly Mutant[] = [
     name: "repair/last-good-copy-discarded",
     description: "A member that has lost its WAL takes its data for worthless, and sets it aside without a grant.",
     file: "server/bootstrap/repair.ts",
-    line: "const rejection = await new Joiner(",
-    broken: 'const rejection = damage.cause.includes("is missing") ? undefined : await new Joiner(',
+    line: "const rejection = await Promise.race([",
+    broken: 'const rejection = damage.cause.includes("is missing") ? undefined : await Promise.race([',
   },
   {
     name: "repair/lost-entries-not-recorded",

@@ -26,6 +26,8 @@ for (const [size, until] of [
   [1, "failed to disarm the CORRUPT alarm"],
   [2, "alarm raised"],
   [3, "alarm raised"],
+  // A write that fails to read a page stops each member, and leaves no leader for a repair.
+  [3, "waiting to repair"],
 ] as const) {
   test(`writes resume after EIO on all of ${size} members that lasts until "${until}"`, requires("cc"), async (t) => {
     const dir = realpathSync(tempDir(t));
@@ -59,9 +61,12 @@ for (const [size, until] of [
         assert((await fetch(`${endpoint}/v3/maintenance/defragment`, { method: "POST", body: "{}" })).ok);
 
       writeFileSync(switchFile, "");
+      let writeCount = 0;
       const hasLasted = async (): Promise<boolean> => {
-        await Promise.all(endpoints.map(readOn));
-        return members.some(({ log }) => log.includes(until));
+        const count = members.filter(({ log }) => log.includes(until)).length;
+        if (until !== "waiting to repair") await Promise.all(endpoints.map(readOn));
+        else await succeeds(client.kv.put(`key-${writeCount++}-new`, "", { timeout: 1000 }));
+        return count > (until === "waiting to repair" ? 1 : 0);
       };
       await waitFor(until, hasLasted, 60_000, 100);
       rmSync(switchFile);
