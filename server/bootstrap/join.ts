@@ -71,6 +71,9 @@ export type JoinerOptions = Omit<JoinOptions, "rejoinFile" | "fetchMembers" | "l
 const retryMs = 500;
 /** Looking for an obstacle may list an S3 bucket. */
 const obstacleRetryMs = 5000;
+/** Logged at first, so that an operator does not move data that is about to be repaired. */
+const earlyRepairAdvice =
+  'A repair normally needs no command. If this reason persists, see "Corruption" in docs/operations/recovery.md.';
 /** Interval at which an unchanged reason for waiting is logged again. */
 const reminderMs = 60_000;
 const pendingFileName = "join.json";
@@ -238,7 +241,7 @@ export class Joiner {
       const response = await this.#sendToLeader({ ...request, kind: "repair", freeBytes: freeBytes() });
       if (response.kind === "granted") return undefined;
       if (response.kind !== "wait") return "reason" in response ? response.reason : "it was removed from the cluster";
-      const advice = clock.nowMs() < lateMs ? "A repair normally needs no command." : this.#record?.remedy;
+      const advice = clock.nowMs() < lateMs ? earlyRepairAdvice : this.#record?.remedy;
       await this.#wait(response.reason, retryMs, "waiting to repair this corrupt member", advice);
     }
   }

@@ -111,7 +111,7 @@ export const messagesZh = {
   "endpoint.dead": "{endpoint} 没有响应：{reason}。",
   "endpoint.default": "如果集群位于其他地址，请用 --endpoints 指定其客户端 URL。",
   "endpoint.leaderless":
-    "{endpoint} 上的成员正在运行，但没有领导者：它已被网络分区隔离，或集群已失去法定人数。请启动已停止的成员，并检查成员之间的网络。如果刚从快照恢复，请让旧成员保持停止：恢复的成员会等待约一分钟后才提供服务。",
+    "{endpoint} 上的成员正在运行，但没有领导者：它已被网络分区隔离、集群已失去法定人数，或其日志表明它是某个成员的副本。请启动已停止的成员，并检查成员之间的网络。如果刚从快照恢复，请让旧成员保持停止：恢复的成员会等待约一分钟后才提供服务。",
   "endpoint.peers": "{endpoint} 上的成员无法连接其 {peers} 个对等成员中的 {count} 个。",
   "endpoint.learner": "{endpoint} 是学习者，无法列出成员。请在 --endpoints 中加入一个投票成员。",
   "endpoint.foreign": "{endpoint} 与其他端点不属于同一个集群。请将它从所有客户端的端点列表中移除。",
@@ -124,7 +124,7 @@ export const messagesZh = {
   "member.dead":
     "无法通过 {endpoint} 访问 {member}：{reason}。如果它已停止，请启动它。如果它随即退出或仍在运行，其日志会给出原因。如果它的地址已变更，请重启它并再次运行 doctor。",
   "member.repairing":
-    "{member} 正在运行，但其数据不可用，正在等待修复：{reason}。该问题解决后它会自行继续；其日志给出了损坏情况和其他处理方法。",
+    "{member} 正在运行，但其数据不可用，正在等待修复：{reason}。其日志给出了损坏情况。如果该原因持续存在，请参阅 docs/operations/recovery.md 的“Corruption”一节。",
   "member.moved":
     "{member} 正在 {urls} 运行，但其他成员连接的是 {registered}。如果它的地址已变更，请运行此命令。如果该进程使用的是成员磁盘的副本，请改为停止它：副本可能丢失已确认的写入。",
   "member.movedAlone":
@@ -152,6 +152,8 @@ export const messagesZh = {
     "{member} 正在运行，但从本机无法使用它公布的地址 {url}：{reason}。请更正其 --advertise-client-urls 并重启，或放通防火墙。",
   "quorum.lost":
     "已失去法定人数：可访问的投票成员为 {alive}/{voters}，写入至少需要 {needed} 个。请启动已停止的成员，这不会丢失数据。",
+  "quorum.damaged":
+    "已失去法定人数：{voters} 个投票成员中有 {damaged} 个的数据不可用，其余成员不足以修复它们。除非其日志显示的是暂时性读取错误，否则集群不会自行恢复。",
   "quorum.force":
     "仅当其他成员已丢失或损坏时：以 {member} 为幸存成员，按 docs/operations/recovery.md 的“Losing the quorum”一节操作，即备份它并用 --force-new-cluster 启动它。它缺少的写入将会丢失。",
   "quorum.unknown": "其他成员可能仍满足法定人数。请用 --endpoints 指定全部 {size} 个成员的客户端 URL 以便确认。",

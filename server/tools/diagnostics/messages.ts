@@ -122,7 +122,7 @@ export const texts = {
   "endpoint.dead": "{endpoint} is unreachable: {reason}.",
   "endpoint.default": "If the cluster is at another address, pass its client URLs with --endpoints.",
   "endpoint.leaderless":
-    "The member at {endpoint} is running, but has no leader: it is partitioned, or the cluster has lost its quorum. Start the members that are down, and check the network between the members. After a restore, leave the old members stopped: the restored one waits about a minute before it serves.",
+    "The member at {endpoint} is running, but has no leader: it is partitioned, the cluster has lost its quorum, or its log says that it is a copy of a member. Start the members that are down, and check the network between the members. After a restore, leave the old members stopped: the restored one waits about a minute before it serves.",
   "endpoint.peers": "The member at {endpoint} cannot connect to {count} of its {peers} peers.",
   "endpoint.learner": "{endpoint} is a learner, which cannot list the members. Add a voting member to --endpoints.",
   "endpoint.foreign":
@@ -136,7 +136,7 @@ export const texts = {
   "member.dead":
     "{member} is unreachable at {endpoint}: {reason}. Start it if it has stopped. If it exits or is still running, its log gives the cause. If its address has changed, restart it and run doctor again.",
   "member.repairing":
-    "{member} is running, but its data is unusable, and it waits for its repair: {reason}. It continues by itself once that is resolved; its log names the damage and the alternatives.",
+    '{member} is running, but its data is unusable, and it waits for its repair: {reason}. Its log names the damage. If this reason persists, see "Corruption" in docs/operations/recovery.md.',
   "member.moved":
     "{member} is running at {urls}, but its peers dial {registered}. If its address has changed, run this command. If that process uses a copy of the member's disk, stop it instead: a copy can lose acknowledged writes.",
   "member.movedAlone":
@@ -165,6 +165,8 @@ export const texts = {
     "{member} is running, but advertises {url}, which fails from this host: {reason}. Correct its --advertise-client-urls and restart it, or open the firewall.",
   "quorum.lost":
     "Quorum is lost: {alive} of {voters} voting members are reachable, and writes require {needed}. Start the members that are down; that loses no data.",
+  "quorum.damaged":
+    "Quorum is lost: {damaged} of {voters} voting members have unusable data, so too few are left to repair them. The cluster does not recover by itself, unless their logs show a read error that passes.",
   "quorum.force":
     'Only if the other members are lost or damaged: follow "Losing the quorum" in docs/operations/recovery.md, with {member} as the survivor. That backs it up and starts it with --force-new-cluster. Writes that it lacks are lost.',
   "quorum.unknown":

@@ -48,7 +48,7 @@ const conditions: readonly (readonly [RegExp, (situation: Situation) => boolean]
   [/^Only if the (unreachable members are lost permanently and will never start again):/, always],
   [/^Only if the other members are lost or damaged:|^If the alarm stays,/, ({ hasQuorum }) => !hasQuorum],
   [/^If no other member's data is left,/, ({ hasOtherData }) => !hasOtherData],
-  [/^If \S+ has only lost its data,/, always],
+  [/^If \S+ has only lost its data,|^If this reason persists,/, always],
   [/^Only if (that fails or its host|\S+ or its data) is lost permanently:/, ({ hasFailed }) => hasFailed],
   [/^If it exits or is still running[^,]*(, as during a repair)?,/, always],
   [/^To (replace (it|this member)( yourself)?|add it again),/, always],
@@ -99,6 +99,7 @@ const phrases: readonly (readonly [RegExp, Action?])[] = [
   [/set --data-dir to it|set --wal-dir and check that its volume is mounted/],
   [/empty the data directories of all members instead|restart it and run doctor again|pass its client URLs/],
   [/check the network between the members|Check that machine's disk and memory|See docs\/operations\/recovery\.md/],
+  [/see "Corruption" in docs\/operations\/recovery\.md/],
   [/Promote it to make it a voting member|Add a voting member to --endpoints|Check its disk and network latency/],
   [/Resume or restart it, and start any members that are down/],
 ];

@@ -14,8 +14,13 @@ export function checkQuorum({ report }: CheckContext): readonly Finding[] {
   const counts = { alive, voters: voters.length };
   const findings: Finding[] = [];
   if (alive < needed) {
+    const damaged = voters.filter(({ failure }) => failure?.code === "REPAIRING").length;
+    const lost =
+      voters.length - damaged < needed
+        ? finding("problem", "quorum.damaged", { damaged, voters: voters.length })
+        : finding("problem", "quorum.lost", { ...counts, needed });
     if (report.leaderId !== undefined) findings.push(finding("warning", "quorum.hidden", counts));
-    else findings.push(finding("problem", "quorum.lost", { ...counts, needed }), ...suggestForcing(report));
+    else findings.push(lost, ...suggestForcing(report));
   } else if (report.leaderId === undefined) return [];
   else if (voters.length === 1) findings.push(finding("note", "quorum.single", {}));
   else if (alive === needed) findings.push(finding("warning", "quorum.bare", counts));

@@ -132,6 +132,20 @@ const cases: readonly (readonly [string, PatientChange, readonly string[], strin
     },
     ["member.dead", "member.dead", "quorum.lost", "quorum.force", "leader.none"],
   ],
+  ...[1, 2].map((damaged): (typeof cases)[number] => [
+    `no quorum, and ${damaged} of three waiting for a repair`,
+    {
+      members: [
+        member(1, { status: { leaderId: undefined } }),
+        { ...member(2, dead), failure: { code: "REPAIRING", reason: "no leader" } },
+        { ...member(3, dead), ...(damaged === 2 && { failure: { code: "REPAIRING", reason: "no leader" } }) },
+      ],
+      report: { leaderId: undefined },
+    },
+    damaged === 2
+      ? ["member.repairing", "member.repairing", "quorum.damaged", "quorum.force", "leader.none"]
+      : ["member.repairing", "member.dead", "quorum.lost", "quorum.force", "leader.none"],
+  ]),
   [
     "a lone survivor whose flags name another address",
     {
