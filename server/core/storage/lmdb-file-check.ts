@@ -84,16 +84,20 @@ class FileCheck {
     return this.#checkTree(tree, (rows, row) => this.#checkValue(rows, row));
   }
 
-  #checkValue(leaf: Page, index: number): Iterable<void> {
-    if (leaf.flagsOf(index) === 0) return [];
+  *#checkValue(leaf: Page, index: number): Iterable<void> {
+    if (leaf.flagsOf(index) === 0) return;
     const pages = leaf.isOverflow(index) ? leaf.overflowOf(index) : undefined;
     if (pages === undefined) throw this.#corrupt("a row");
     const { first, count } = pages;
     const header = this.#read(first * this.#pageBytes, pageHeaderBytes);
     const isValid = uint64At(header, 0) === first && header.getUint32(20, isLittleEndian) === count;
     this.#expect(isValid && uint64At(header, 8) <= uint64At(this.#meta, 152), first);
-    for (let number = first; number < first + count; number++) this.#claim(number);
-    return [undefined];
+    for (let number = first; number < first + count; number++) {
+      this.#claim(number);
+      // The page has no structure, but may contain a bad sector.
+      this.#read(number * this.#pageBytes, this.#pageBytes);
+      yield;
+    }
   }
 
   *#checkFreePages(leaf: Page, index: number): Iterable<void> {

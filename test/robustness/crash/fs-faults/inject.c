@@ -6,6 +6,7 @@
 //   FAULT_CALL        the line of the call to fail
 //   FAULT_OCCURRENCE  which occurrence of that line, from 1
 //   FAULT_WHILE       if set, every occurrence fails while this file exists
+//   FAULT_BAD_TEXT    if set, only a read whose result contains this text counts, like one of a bad sector
 //   FAULT_ERRNO       the error to return; 0 sends SIGKILL instead
 #define _GNU_SOURCE
 #include <ctype.h>
@@ -18,7 +19,7 @@
 #include <string.h>
 #include <unistd.h>
 
-static const char *dir, *target, *switch_file;
+static const char *dir, *target, *switch_file, *bad_text;
 static FILE *trace;
 static int remaining, error;
 
@@ -28,6 +29,7 @@ __attribute__((constructor)) static void configure(void) {
   target = getenv("FAULT_CALL");
   remaining = atoi(getenv("FAULT_OCCURRENCE"));
   switch_file = getenv("FAULT_WHILE");
+  bad_text = getenv("FAULT_BAD_TEXT");
   error = atoi(getenv("FAULT_ERRNO"));
   dir = getenv("FAULT_DIR");
 }
@@ -66,6 +68,15 @@ static int fd_fails(const char *call, int fd) {
 #define BY_PATH(symbol, call) WRAP(symbol, call, const char *, path_fails)
 #define BY_FD(symbol, call) WRAP(symbol, call, int, fd_fails)
 
+#define READ(symbol)                                                                                      \
+  long wrap_##symbol(int, char *, long, long) __asm__(#symbol);                                           \
+  long wrap_##symbol(int fd, char *buffer, long length, long offset) {                                    \
+    if (!bad_text && fd_fails("read", fd)) return -1;                                                     \
+    long count = ((long (*)(int, char *, long, long))dlsym(RTLD_NEXT, #symbol))(fd, buffer, length, offset); \
+    int is_bad = bad_text && count > 0 && memmem(buffer, count, bad_text, strlen(bad_text));              \
+    return is_bad && fd_fails("read", fd) ? -1 : count;                                                   \
+  }
+
 BY_PATH(open, "open")
 BY_PATH(open64, "open")
 BY_PATH(mkdir, "mkdir")
@@ -76,8 +87,8 @@ BY_PATH(remove, "unlink")
 BY_PATH(rmdir, "rmdir")
 BY_PATH(scandir64, "readdir")
 BY_PATH(statfs64, "statfs")
-BY_FD(pread, "read")
-BY_FD(pread64, "read")
+READ(pread)
+READ(pread64)
 BY_FD(write, "write")
 BY_FD(writev, "write")
 BY_FD(pwrite, "write")

@@ -22,6 +22,19 @@ const succeeds = (call: Promise<unknown>): Promise<boolean> =>
     (error: unknown) => (error instanceof QuorateError ? false : Promise.reject(error)),
   );
 
+const failingReads = (dir: string, switchFile: string) => ({
+  LD_PRELOAD: buildInjector(dir),
+  UV_USE_IO_URING: "0",
+  FAULT_TRACE: devNull,
+  FAULT_CALL: "read /member/store/gen-#/data.mdb",
+  FAULT_OCCURRENCE: "0",
+  FAULT_WHILE: switchFile,
+  FAULT_ERRNO: String(constants.errno.EIO),
+});
+
+const post = (endpoint: string, path: string, body: object = {}): Promise<Response> =>
+  fetch(`${endpoint}/v3/${path}`, { method: "POST", body: JSON.stringify(body) });
+
 for (const [size, until] of [
   [1, "failed to disarm the CORRUPT alarm"],
   [2, "alarm raised"],
@@ -32,15 +45,7 @@ for (const [size, until] of [
   test(`writes resume after EIO on all of ${size} members that lasts until "${until}"`, requires("cc"), async (t) => {
     const dir = realpathSync(tempDir(t));
     const switchFile = join(dir, "failing");
-    const env = {
-      LD_PRELOAD: buildInjector(dir),
-      UV_USE_IO_URING: "0",
-      FAULT_TRACE: devNull,
-      FAULT_CALL: "read /member/store/gen-#/data.mdb",
-      FAULT_OCCURRENCE: "0",
-      FAULT_WHILE: switchFile,
-      FAULT_ERRNO: String(constants.errno.EIO),
-    };
+    const env = failingReads(dir, switchFile);
     const specs = await planMembers(dir, size);
     const members = specs.map((spec) => createMember(spec, { env: { ...env, FAULT_DIR: spec.dataDir } }));
     try {
@@ -49,16 +54,14 @@ for (const [size, until] of [
       await using client = await connect({ endpoints });
       await Promise.all(keys.map((key) => client.kv.put(key, value)));
       const readOn = async (endpoint: string): Promise<void> => {
-        const body = JSON.stringify({ key: btoa("key-"), range_end: btoa("key."), serializable: true });
         // A member that has stopped for its repair refuses the connection.
-        await fetch(`${endpoint}/v3/kv/range`, { method: "POST", body }).then(
+        await post(endpoint, "kv/range", { key: btoa("key-"), range_end: btoa("key."), serializable: true }).then(
           (response) => response.arrayBuffer(),
           () => undefined,
         );
       };
       // Defragmentation flushes the rows to the file.
-      for (const endpoint of endpoints)
-        assert((await fetch(`${endpoint}/v3/maintenance/defragment`, { method: "POST", body: "{}" })).ok);
+      for (const endpoint of endpoints) assert((await post(endpoint, "maintenance/defragment")).ok);
 
       writeFileSync(switchFile, "");
       let writeCount = 0;
@@ -85,3 +88,31 @@ for (const [size, until] of [
     }
   });
 }
+
+// Otherwise it would leave before the examination of a large store has ended, and would never be repaired.
+test("a member with a bad sector within a large value keeps waiting for its repair", requires("cc"), async (t) => {
+  const dir = realpathSync(tempDir(t));
+  const [switchFile, badText] = [join(dir, "failing"), "a bad sector"];
+  const specs = await planMembers(dir, 3);
+  const env = { ...failingReads(dir, switchFile), FAULT_BAD_TEXT: badText, FAULT_DIR: specs[0].dataDir };
+  const members = specs.map((spec) => createMember(spec, { env, args: ["--max-learners=1"] }));
+  const damaged = members[0]!;
+  try {
+    await Promise.all(members.map((member) => member.start()));
+    await using client = await connect({ endpoints: [damaged.endpoint] });
+    await client.kv.put("key", `${value}${badText}${value}`);
+    assert((await post(damaged.endpoint, "maintenance/defragment")).ok);
+    // A learner at the limit delays the grant.
+    const learner = { peerURLs: ["http://127.0.0.1:1"], isLearner: true };
+    const isAdded = async (): Promise<boolean> => (await post(damaged.endpoint, "cluster/member/add", learner)).ok;
+    await waitFor("the learner is added", isAdded, 60_000, 250);
+
+    writeFileSync(switchFile, "");
+    await succeeds(client.kv.get("key", { timeout: 1000 }));
+    const verdict = (): string | undefined => /failed to verify the store|readable again/.exec(damaged.log)?.[0];
+    await waitFor("the store is read again", () => verdict() !== undefined, 60_000, 100);
+    assert.equal(verdict(), "failed to verify the store");
+  } finally {
+    await Promise.all(members.map((member) => member.dispose()));
+  }
+});
