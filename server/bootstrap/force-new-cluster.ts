@@ -79,7 +79,7 @@ export async function removeForceFile(disk: Disk, dir: string): Promise<void> {
   await disk.syncDir(dir);
 }
 
-const noDataText = "--force-new-cluster requires existing member data in --data-dir";
+const noDataText = "--force-new-cluster requires existing member data in --data-dir (omit it after a snapshot restore)";
 
 export interface ForceCheckOptions extends Pick<ForceOptions, "disk" | "dir"> {
   readonly hasFlag: boolean;
