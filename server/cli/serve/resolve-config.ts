@@ -30,7 +30,7 @@ import { resolveBackup } from "./resolve-backup.ts";
 import { resolveJoin, resolveMaxSessionTtl } from "./resolve-join.ts";
 import { resolveLog } from "./resolve-log.ts";
 import { resolvePki } from "./resolve-pki.ts";
-import { plaintextImageDefaults, resolveTls, tlsWarnings } from "./resolve-tls.ts";
+import { checkTlsProtocol, plaintextImageDefaults, resolveTls, tlsWarnings } from "./resolve-tls.ts";
 import type { Problem, Settings } from "./setting.ts";
 import { mergeSettings, type SettingsTable } from "./settings-table.ts";
 import { checkSidecars, resolveSidecars, type Sidecar, sidecarUserOf } from "./sidecars.ts";
@@ -127,6 +127,7 @@ function resolveMember(
     table.setting("initial-cluster") === undefined ? [{ name, peerUrls }] : clusterOf(table.list("initial-cluster"));
   checkUrls(table, problems);
   checkRanges(table, problems);
+  checkTlsProtocol(table, problems);
   if (table.setting("initial-cluster") !== undefined) checkCluster(table, initialCluster, problems);
   if (table.setting("listen-client-urls") !== undefined && table.setting("advertise-client-urls") === undefined) {
     problems.push({

@@ -1,7 +1,7 @@
 // Resolves the TLS flags of the client or peer listeners. The files are validated later, when they are loaded.
 
 import type { AutoTls } from "../../config.ts";
-import type { TlsConfig } from "../../transport/tls/tls-context.ts";
+import { checkProtocolOptions, type ProtocolOptions, type TlsConfig } from "../../transport/tls/tls-context.ts";
 import type { Problem, Setting } from "./setting.ts";
 import type { SettingsTable } from "./settings-table.ts";
 
@@ -57,7 +57,21 @@ function checkUrls(table: SettingsTable, side: TlsSide, hasTls: boolean, problem
   }
 }
 
-function versionsOf(table: SettingsTable): Pick<TlsConfig, "minVersion" | "maxVersion" | "cipherSuites"> {
+/** Reports unusable TLS versions and cipher suites, which both sides share, before `init` creates any file. */
+export function checkTlsProtocol(table: SettingsTable, problems: Problem[]): void {
+  try {
+    checkProtocolOptions(versionsOf(table));
+  } catch (error) {
+    problems.push({
+      label: enabled(table, ["tls-min-version", "tls-max-version", "cipher-suites"]).join(", "),
+      found: (error as Error).message,
+      expected: "a range of TLS versions, and Go's names of cipher suites for TLS 1.2",
+      suggestion: "--tls-min-version=TLS1.2 --cipher-suites=TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256",
+    });
+  }
+}
+
+function versionsOf(table: SettingsTable): ProtocolOptions {
   const maxVersion = table.string("tls-max-version");
   const cipherSuites = table.list("cipher-suites");
   return {

@@ -153,16 +153,18 @@ async function load(options: TlsOptions): Promise<Loaded> {
 }
 
 function checkOptions(options: TlsOptions): void {
-  const {
-    allowedCommonNames = [],
-    allowedHostnames = [],
-    minVersion = "TLS1.2",
-    maxVersion,
-    cipherSuites = [],
-  } = options;
+  const { allowedCommonNames = [], allowedHostnames = [] } = options;
   if (allowedCommonNames.length > 0 && allowedHostnames.length > 0) {
     throw new Error("allowed common names and allowed host names are mutually exclusive");
   }
+  checkProtocolOptions(options);
+}
+
+export type ProtocolOptions = Pick<TlsConfig, "minVersion" | "maxVersion" | "cipherSuites">;
+
+/** Throws if a version or cipher suite is unknown, or if they exclude each other. */
+export function checkProtocolOptions({ minVersion = "TLS1.2", maxVersion, cipherSuites = [] }: ProtocolOptions): void {
+  cipherList(cipherSuites);
   if (maxVersion !== undefined && tlsVersion(minVersion) > tlsVersion(maxVersion)) {
     throw new Error(`min version (${minVersion}) is greater than max version (${maxVersion})`);
   }

@@ -354,6 +354,21 @@ test("--max-request-bytes is limited to what peers can replicate", async () => {
   );
 });
 
+test("unusable TLS versions and cipher suites are rejected with the flags, before any file is created", async () => {
+  for (const [args, found] of [
+    [["--cipher-suites=TLS_NOTHING"], /unexpected TLS cipher suite "TLS_NOTHING"/],
+    [["--tls-min-version=TLS1.3", "--tls-max-version=TLS1.2"], /greater than max version/],
+    [["--tls-min-version=TLS1.3", "--cipher-suites=TLS_AES_128_GCM_SHA256"], /only TLS1.3/],
+  ] as const) {
+    const problems = await problemsOf(args);
+    assert.deepEqual(
+      problems.map(({ label }) => label),
+      [args.map((arg) => arg.split("=")[0]).join(", ")],
+    );
+    assert.match(problems[0]!.found, found);
+  }
+});
+
 test("all configuration errors are reported together, with suggestions", async () => {
   await withFile("max-txn-ops: 0\n", async (path) => {
     const problems = await problemsOf(
