@@ -21,7 +21,7 @@ type File = Pick<RejoinFile, "disk" | "path">;
 const exists = ({ disk, path }: File): boolean => disk.list(dirname(path)).includes(basename(path));
 
 /** The marker beside the rejoin file survives a wipe, as the credential does. Both are empty, to fit on a full disk. */
-function markersOf({ disk, dir, rejoinFile }: CopyMarkerOptions): File[] {
+function markersOf({ disk, dir, rejoinFile }: Omit<CopyMarkerOptions, "logger">): File[] {
   const markers = [{ disk, path: join(dir, "is-copy") }];
   if (rejoinFile === undefined) return markers;
   try {
@@ -32,6 +32,8 @@ function markersOf({ disk, dir, rejoinFile }: CopyMarkerOptions): File[] {
   }
   return [...markers, { disk: rejoinFile.disk, path: `${rejoinFile.path}.is-copy` }];
 }
+
+export const hasCopyMarker = (options: Omit<CopyMarkerOptions, "logger">): boolean => markersOf(options).some(exists);
 
 /** Wraps `send`, so that it records the leader's finding that this process is a copy, and declares it from then on. */
 export function withCopyMarker(options: CopyMarkerOptions, send: Send): Send {

@@ -1,5 +1,6 @@
 // Replaces a member with managed certificates that has restarted at a new address. It never takes that address under its
 // old ID, because it may be a copy of a member that still votes. It keeps its data until a leader allows the replacement.
+import { hasCopyMarker } from "../bootstrap/copy-marker.ts";
 import { findRejoinRecord, forgetRegisteredUrls } from "../bootstrap/rejoin-file.ts";
 import { RepairRequiredError } from "../bootstrap/repair.ts";
 import { areSameUrls } from "../core/replica/membership/peer-urls.ts";
@@ -9,6 +10,7 @@ import { type Identity, StartError } from "../datadir/identity.ts";
 import { requestSetAside } from "../datadir/set-aside.ts";
 import { sleep } from "../lib/sleep.ts";
 import type { DialOptions } from "../peers/dial.ts";
+import type { PeerTransport } from "../peers/peer-transport.ts";
 import type { MemberContext } from "./context.ts";
 import type { MemberCore } from "./core.ts";
 import type { MemberDirs } from "./env.ts";
@@ -16,7 +18,7 @@ import { newMemberSender, rejoinFileOf } from "./system-membership.ts";
 
 interface MoveOptions {
   readonly identity: Identity;
-  readonly core: MemberCore & { readonly hasLeader: Promise<void> };
+  readonly core: MemberCore<PeerTransport> & { readonly hasLeader: Promise<void> };
   readonly dirs: MemberDirs;
   readonly tls: DialOptions["tls"];
 }
@@ -38,6 +40,8 @@ export async function rejoinIfMoved(context: MemberContext, options: MoveOptions
   const send = newMemberSender(context, dirs.dir, options.tls);
   let logged: string | undefined;
   while (!over.signal.aborted) {
+    // Otherwise doctor would advise registering a copy's address whenever its original is down.
+    core.transport.declareCopy(hasCopyMarker({ disk: env.disk, dir: dirs.dir, rejoinFile: rejoinFileOf(env, config) }));
     await sleep(env.clock, intervalMs, over.signal);
     if (over.signal.aborted || !hasMoved(context, options)) continue;
     // If its registered URLs still work, the leader probes this very process, which must not pass for its original.

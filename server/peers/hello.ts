@@ -29,6 +29,8 @@ export interface Hello {
   readonly peerUrls: readonly string[];
   /** The dialer's `--initial-advertise-peer-urls`, only for diagnosis. */
   readonly advertisedUrls?: readonly string[] | undefined;
+  /** Set if the dialer has recorded that it is a copy of the member. Its address is then not reported as a move. */
+  readonly isCopy?: true;
   readonly versions: VersionReport;
 }
 
@@ -103,6 +105,7 @@ export function decodeHello(line: string): Hello | undefined {
     historyId: unhex(parsed["historyId"]),
     peerUrls: textsOf(parsed["peerUrls"]),
     ...("advertisedUrls" in parsed && { advertisedUrls: textsOf(parsed["advertisedUrls"]) }),
+    ...(parsed["isCopy"] === true && { isCopy: true }),
     versions: versionsOf(parsed["versions"]),
   };
 }

@@ -15,7 +15,7 @@ import type { Counter, Gauge, Histogram, Metrics } from "../lib/metrics/metrics.
 import type { Random } from "../lib/random.ts";
 import { ByteReader, PeerProtocolError } from "./byte-buffer.ts";
 import { type Dialled, type DialOptions, dial, isConnectionRefused } from "./dial.ts";
-import type { HelloPurpose } from "./hello.ts";
+import type { Hello, HelloPurpose } from "./hello.ts";
 import { readResponse, writeMessage, writeRequest } from "./message-codec.ts";
 import { PeerConnection } from "./peer-connection.ts";
 import type { PeerVerifier } from "./peer-verifier.ts";
@@ -32,6 +32,8 @@ export interface PeerLinkContext extends Omit<DialOptions, "timeoutMs"> {
   readonly ownPeerUrls: () => readonly string[];
   /** This member's `--initial-advertise-peer-urls`, which may differ from its peer URLs. */
   readonly advertisedUrls?: readonly string[];
+  /** Whether this process has recorded that it is a copy of the member. */
+  readonly isCopy?: () => boolean;
   readonly peerVerifier: PeerVerifier;
   readonly versions: PeerVersions;
   readonly timeouts: PeerTimeouts;
@@ -219,7 +221,7 @@ export class PeerLink {
     // WAL replay may have removed the peer meanwhile.
     if (this.#state.kind === "closed") throw new PeerProtocolError("peer link is closed");
     const { directoryId, historyId } = peerVerifier.identity;
-    const hello = {
+    const hello: Hello = {
       purpose,
       clusterId,
       from,
@@ -228,6 +230,7 @@ export class PeerLink {
       historyId,
       peerUrls: ownPeerUrls(),
       advertisedUrls: this.#context.advertisedUrls,
+      ...(this.#context.isCopy?.() && { isCopy: true }),
       versions: versions.own,
     };
     const dialled = await dial(url, hello, { clock, tls, timeoutMs: timeouts.dialMs });

@@ -92,7 +92,7 @@ export class PeerListener {
     this.#options = options;
   }
 
-  /** Describes the newest connection from a peer, while it is open. */
+  /** Describes the newest connection from a peer, while it is open. Connections from known copies are ignored. */
   callerOf(id: bigint): Caller | undefined {
     return this.#callers.get(id);
   }
@@ -223,7 +223,7 @@ export class PeerListener {
     const { handler, logger, ownId } = options;
     const { from, advertisedUrls = [] } = hello;
     const caller = { source: normalizeAddress(socket.remoteAddress ?? ""), advertisedUrls };
-    this.#callers.set(from, caller);
+    if (!hello.isCopy) this.#callers.set(from, caller);
     const received = this.#receivedBytesOf(from);
     const framed: FramedSocket = new FramedSocket(socket, rest, {
       onFrame: (kind, payload) => {

@@ -21,9 +21,10 @@ export class PeerTransport implements Transport {
   /** Linked peers that were not passed to {@link PeerTransport.setPeers}, oldest first. */
   readonly #unlisted = new Set<bigint>();
   #isClosed = false;
+  #isCopy = false;
 
   constructor(options: PeerTransportOptions) {
-    this.#options = options;
+    this.#options = { ...options, isCopy: () => this.#isCopy };
   }
 
   setPeers(peers: readonly PeerAddress[], leader?: bigint): void {
@@ -91,6 +92,14 @@ export class PeerTransport implements Transport {
   /** Dials every peer again, which checks its certificate against the current CRL. */
   reconnect(): void {
     for (const link of this.#links.values()) link.reconnect(new Error("the peer TLS files were reloaded"));
+  }
+
+  /** Tells the peers whether this process is a copy of the member. Only a handshake can, so a change dials them again. */
+  declareCopy(isCopy: boolean): void {
+    if (isCopy === this.#isCopy) return;
+    this.#isCopy = isCopy;
+    const reason = new Error(isCopy ? "this process was found to be a copy" : "the markers of a copy were deleted");
+    for (const link of this.#links.values()) link.reconnect(reason);
   }
 
   buildOf(id: bigint): "same" | "other" | undefined {

@@ -131,6 +131,26 @@ test("a copy does not disarm the CORRUPT alarm of its original", async () => {
   assert(replica.machine.alarms.has(alarm));
 });
 
+test("doctor does not advise registering the address of a copy while its original is down", async () => {
+  await using cluster = new Machines("init");
+  await cluster.start();
+  const { original, copy } = await copyFollower(cluster, { state: "intact", hasNewUrls: true });
+  const leader = await cluster.leader();
+  const checkDoctor = async (): Promise<void> => {
+    const { stdout } = await leader.run("doctor");
+    assert.match(stdout.toString(), /member\.dead/);
+    assert(!stdout.includes(copy.advertised.peerUrl), stdout.toString());
+  };
+  void copy.start();
+  await copy.untilLog(copyLine);
+  await stopForLong(cluster, original);
+  await checkDoctor();
+  await copy.stop();
+  void copy.start();
+  await copy.untilLog(/connected to peer.*connected to peer/s);
+  await checkDoctor();
+});
+
 /** The ways in which a member asks to be replaced. */
 const replacements: readonly (readonly [Kind, Variant])[] = [
   ["init", { state: "intact", hasNewUrls: true }],

@@ -117,9 +117,14 @@ export class Machine {
     this.flags = this.flags.filter((flag) => !flag.startsWith("--initial-cluster="));
   }
 
-  async cli(...args: string[]): Promise<string> {
+  run(...args: string[]): ReturnType<typeof runInProcess> {
     const pki = this.#kind === "init" ? [`--pki-dir=${this.dataDir}.pki`] : [];
-    const { status, stdout, stderr } = await runInProcess([`--endpoints=${this.listening.clientUrl}`, ...pki, ...args]);
+    return runInProcess([`--endpoints=${this.listening.clientUrl}`, ...pki, ...args]);
+  }
+
+  /** Returns the output of a command that must succeed. */
+  async cli(...args: string[]): Promise<string> {
+    const { status, stdout, stderr } = await this.run(...args);
     assert.equal(status, 0, stderr);
     return stdout.toString();
   }
