@@ -29,17 +29,19 @@ export async function createLmdbLock(path: string, logger: Logger): Promise<void
 }
 
 /**
- * Replaces a damaged data file, which could crash LMDB at every start. It is never written, so its two meta pages differ
- * only in their page numbers. The lock itself is on the other file, so a holder keeps it.
+ * Replaces a missing or damaged data file, which could crash LMDB at every start. It is never written, so its two meta pages
+ * differ only in their page numbers. The lock itself is on the other file, so a holder keeps it.
  */
 async function repairDataFile(path: string, logger: Logger): Promise<void> {
-  const bytes = readFileSync(join(path, "data.mdb"));
+  const file = join(path, "data.mdb");
+  const bytes = existsSync(file) ? readFileSync(file) : Buffer.alloc(0);
   const pageBytes = bytes.length / 2;
-  if (bytes.subarray(pageNumberBytes, pageBytes).equals(bytes.subarray(pageBytes + pageNumberBytes))) return;
+  const meta = bytes.subarray(pageNumberBytes, pageBytes);
+  if (meta.some((byte) => byte !== 0) && meta.equals(bytes.subarray(pageBytes + pageNumberBytes))) return;
   const replacement = join(path, "replacement");
   rmSync(replacement, { recursive: true, force: true });
   await createLmdbLock(replacement, logger);
-  systemDisk.rename(join(replacement, "data.mdb"), join(path, "data.mdb"));
+  systemDisk.rename(join(replacement, "data.mdb"), file);
   rmSync(replacement, { recursive: true });
 }
 
@@ -66,7 +68,7 @@ export class LmdbLock {
    * because closing them releases the lock.
    */
   static async take(path: string, logger: Logger): Promise<LmdbLock | { readonly holder: string }> {
-    if (existsSync(join(path, "data.mdb"))) await repairDataFile(path, logger);
+    if (existsSync(path)) await repairDataFile(path, logger);
     else await createLmdbLock(path, logger);
     const environment = openEmpty(path, logger);
     // The list has a header line, then one line per reader: PID, thread ID, transaction ID.

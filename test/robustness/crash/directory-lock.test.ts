@@ -83,6 +83,16 @@ test("a damaged data file of the lock is replaced, without admitting a second ho
   assert(readFileSync(path).equals(intact));
 });
 
+test("a deleted data file of the lock is replaced, without admitting a second holder", async (t) => {
+  const folder = tempDir(t);
+  const take = () => lockDir(folder, { clock: systemClock, onLost: assert.fail });
+  const holder = await contend(t, folder);
+  rmSync(join(folder, "holder", "data.mdb"));
+  await assert.rejects(take(), new RegExp(`in use by process ${holder.child.pid}$`));
+  await kill(holder);
+  await (await take()).release();
+});
+
 test("exactly one of many concurrent processes acquires the lock", async (t) => {
   const folder = tempDir(t);
   for (let round = 0; round < 3; round++) {
