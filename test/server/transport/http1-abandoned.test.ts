@@ -1,5 +1,6 @@
 // A streamed HTTP/1.1 response holds memory that all clients share, so it must end when its client leaves or stalls.
 import assert from "node:assert/strict";
+import { subscribe, unsubscribe } from "node:diagnostics_channel";
 import { once } from "node:events";
 import { type AddressInfo, connect, createServer } from "node:net";
 import { type TestContext, test } from "node:test";
@@ -60,6 +61,25 @@ for (const [isCrowded, limit] of [
   test(`a stalled response ends after ${limit}`, async (t) => {
     const { clock, ended } = await pipelineTwo(t, isCrowded);
     await clock.advance(defaultLimits[limit] + 1000);
+    await ended();
+  });
+}
+
+// Node.js responds to the second kind by itself. Between requests with a body, it runs microtasks, which complete them.
+for (const [name, request] of Object.entries({
+  "valid requests": "GET /first HTTP/1.1\r\nHost: a\r\n\r\n",
+  "invalid requests": "GET /first HTTP/1.1\r\n\r\n",
+  "requests with a body": "POST /first HTTP/1.1\r\nHost: a\r\nContent-Length: 1\r\n\r\nx",
+})) {
+  test(`a flood of pipelined ${name} closes the connection, and most are never parsed`, async (t) => {
+    const { client, ended } = await pipelineTwo(t, false);
+    let parsed = 0;
+    const count = (): void => void parsed++;
+    subscribe("http.server.request.start", count);
+    t.after(() => unsubscribe("http.server.request.start", count));
+    client.resume().write(request.repeat(1000));
+    await waitFor("the connection is closed, or all are parsed", () => client.destroyed || parsed === 1000);
+    assert(parsed > 0 && parsed < 100, `${parsed} requests were parsed`);
     await ended();
   });
 }
