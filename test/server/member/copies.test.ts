@@ -65,6 +65,14 @@ async function copyFollower(cluster: Machines, variant: Variant) {
   return { original, copy };
 }
 
+/** If the leader's probe times out, a corrupt copy with new URLs is rejected and exits. A supervisor would restart it. */
+async function untilRecognized(copy: Machine): Promise<void> {
+  const rejection = /FAILED.*its registered peer URLs are/;
+  await copy.untilLog(new RegExp(`${copyLine.source}|${rejection.source}`));
+  if (rejection.test(copy.log)) void copy.start();
+  await copy.untilLog(copyLine);
+}
+
 /** Copies every machine in each variant, and restarts the originals in turn. */
 async function drill(kind: Kind, chosen: readonly Variant[]): Promise<void> {
   await using cluster = new Machines(kind);
@@ -82,7 +90,8 @@ async function drill(kind: Kind, chosen: readonly Variant[]): Promise<void> {
   if (chosen.some(isAdditional))
     await originals[0]!.cli("member", "add", "x", "--learner", `--peer-urls=${learnerUrl}`);
   for (const { copy } of copies) void copy.start();
-  for (const { copy, variant } of copies) await copy.untilLog(asks(kind, variant) ? copyLine : /connected to peer/);
+  for (const { copy, variant } of copies)
+    await (asks(kind, variant) ? untilRecognized(copy) : copy.untilLog(/connected to peer/));
 
   // The leader is among them, and changes.
   for (const [index, original] of originals.entries()) {
