@@ -38,7 +38,7 @@ import {
   withLoopbackSources,
   writePrivateFile,
 } from "./pki-dir.ts";
-import { caDirOf, endpointsFileOf } from "./pki-paths.ts";
+import { caDirOf, caFileOf, caNames, endpointsFileOf } from "./pki-paths.ts";
 import { recoveryKeyIdOf } from "./recovery.ts";
 import { endRetirement, retireDir, settleRetirement } from "./retire.ts";
 import { onRevocationsChanged } from "./revocation.ts";
@@ -175,6 +175,8 @@ export class ManagedPki {
         this.#logger.log("info", "created the peer and client CAs", { audit: "pki.create", dir: caDirOf(dir.path) });
       }
       if (!dir.canSign) return this.#enroll(token, hasData);
+      const missing = caNames.map((ca) => caFileOf(dir.path, ca)).find((path) => !existsSync(path));
+      if (missing !== undefined) throw new Error(`${missing} is missing. Copy it from another member or a backup`);
       // Otherwise the token would be sent to a cluster that was verified with a CA other than the token's.
       if (!hasData && token?.caHash !== undefined && !this.#trusts(token)) {
         throw new Error(

@@ -4,7 +4,7 @@ import { cpSync, existsSync, rmSync } from "node:fs";
 import { basename } from "node:path";
 import { test } from "node:test";
 import { readEndpoints } from "../../../server/cli/credentials/local-credentials.ts";
-import { caDirOf } from "../../../server/pki/pki-paths.ts";
+import { caDirOf, caFileOf } from "../../../server/pki/pki-paths.ts";
 import { runInProcess } from "../../e2e/cli/run-program.ts";
 import { waitFor } from "../../support/wait.ts";
 import { asRoot, ManagedCluster, mustRunCli, type Node, untilVoter } from "./managed-cluster.ts";
@@ -31,6 +31,8 @@ test("init secures a plaintext single member, keeps its data and lets others joi
   await cluster.stop(founder);
   assert.equal(await asRoot(await cluster.start(crashed), "get", "a"), "a\n1\n");
   await cluster.stop(crashed);
+  rmSync(caFileOf(crashed.pki.path, "client"));
+  await assert.rejects(cluster.start(crashed), { name: "StartError", message: /client-ca\.pem is missing\. Copy it/ });
   // Now that clients may trust its CAs, they are not replaced.
   rmSync(crashed.pki.path, { recursive: true });
   await assert.rejects(cluster.start(crashed), { name: "StartError", message: /does not contain the CA keys/ });
