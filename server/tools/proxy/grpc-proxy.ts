@@ -1,5 +1,6 @@
 // The composition root of the gRPC proxy, which serves the etcd API in front of a cluster. See DESIGN.md.
 
+import { getHeapStatistics } from "node:v8";
 import { WatchRequest } from "../../../proto/gen/etcdserverpb/rpc.ts";
 import type { Client } from "../../../sdk/index.ts";
 import { QuorateError } from "../../../sdk/index.ts";
@@ -18,6 +19,7 @@ import { type HttpHandler, type HttpResponse, readBody, textResponse } from "../
 import type { KeepaliveOptions } from "../../transport/http2/keepalive.ts";
 import { completeLimits, type TransportLimits } from "../../transport/limits.ts";
 import type { TlsContext } from "../../transport/tls/tls-context.ts";
+import { ClientMemory } from "./grpc/client-memory.ts";
 import { createNamespace } from "./grpc/namespace.ts";
 import { createCheckedCalls, NamespaceLeases, withoutPrefixSeries } from "./grpc/namespace-scope.ts";
 import { listProxies, memberListPath, register, withMembers } from "./grpc/registration.ts";
@@ -85,8 +87,9 @@ export class GrpcProxy implements AsyncDisposable {
     const { request: prefixRange = same, response: stripRange = same } = namespace?.rewrites.get(rangePath) ?? {};
     const reads = new SharedReads((request, context) => upstream.unary(rangePath, request, context));
     const queuePool = new MemoryBudget(completeLimits(options.limits).maxServerSendBufferBytes / 4);
-    const watches = new WatchService({ upstream, namespace, clock, logger, metrics, queuePool });
-    const keepAlives = new KeepAliveService(upstream, clock, leases?.checkRenewal);
+    const memory = new ClientMemory(getHeapStatistics().heap_size_limit);
+    const watches = new WatchService({ upstream, namespace, clock, logger, metrics, queuePool, memory });
+    const keepAlives = new KeepAliveService(upstream, clock, memory, leases?.checkRenewal);
     metrics.beforeScrape(() => sampleCoalescing(metrics, reads, watches));
 
     const callMetrics = createCallMetrics(metrics);
@@ -143,7 +146,7 @@ export class GrpcProxy implements AsyncDisposable {
         },
       ],
     ]);
-    const services = createPassedServices(upstream, own, namespace, queuePool);
+    const services = createPassedServices(upstream, own, namespace, queuePool, memory);
     for (const { definition, implementation } of services) grpc.add(definition, implementation as never);
 
     const { tls } = options;

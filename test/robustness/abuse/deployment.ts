@@ -78,6 +78,10 @@ export class Deployment implements AsyncDisposable {
     return this.#members[1]!;
   }
 
+  endpointOf(server: Path["server"]): string {
+    return this.#endpoints[server];
+  }
+
   /** Opens a connection that {@link disconnect} closes. */
   connect(path: Path, features: readonly Feature[], how: { isReading: boolean; timeoutMs: number }): AbusiveClient {
     const client = new path.Client({

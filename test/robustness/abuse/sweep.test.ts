@@ -4,10 +4,12 @@
 // A long run has every combination. A short run uses the features together, and leaves out the slowest cases.
 import assert from "node:assert/strict";
 import { after, test } from "node:test";
+import { RawGrpc } from "../../server/limits/raw-grpc.ts";
 import { isLongRun } from "../../support/iterations.ts";
 import { waitFor } from "../../support/wait.ts";
 import { type CallKind, callKinds, type Feature, kindOf, leaderKeyOf } from "./calls.ts";
 import { Deployment, largeValueBytes, starvedMs } from "./deployment.ts";
+import { type Excess, excesses } from "./excesses.ts";
 import { type Path, paths } from "./paths.ts";
 
 const numbers = (count: number): number[] => Array.from({ length: count }, (_, index) => index);
@@ -128,6 +130,21 @@ async function loseLeader(deployment: Deployment, uses: readonly (readonly [Path
   );
   await deployment.assertServed("member");
   await deployment.assertServed("proxy");
+}
+
+async function exceed(deployment: Deployment, server: Path["server"], { start }: Excess): Promise<void> {
+  using raw = new RawGrpc(deployment.endpointOf(server));
+  let isAnswered = false;
+  const starting = start(raw).finally(() => (isAnswered = true));
+  await Promise.all([starting, waitFor("every request has a response", () => isAnswered, starvedMs)]).finally(() =>
+    deployment.assertRunning(),
+  );
+  await deployment.assertServed(server);
+}
+
+for (const server of isLongRun ? (["member", "proxy"] as const) : (["proxy"] as const)) {
+  for (const excess of excesses.filter(({ isSlow }) => isLongRun || !isSlow))
+    sweep(`an excess: ${excess.name} on the ${server}`, 1, false, (it) => exceed(it, server, excess));
 }
 
 for (const hasAuth of [false, true]) {

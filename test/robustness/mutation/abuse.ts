@@ -33,4 +33,18 @@ export const abuseMutants: readonly Mutant[] = [
     line: "this.#failures += 1;",
     broken: "this.#failures += 1; this.#isStarted = false;",
   },
+  {
+    name: "proxy/unlimited-watches",
+    description: "A client can create coalesced watches until the proxy runs out of memory.",
+    file: "server/tools/proxy/watch/client-watches.ts",
+    line: "else if (!budget.tryReserve(bytes))",
+    broken: "else if (budget.reserve(bytes))",
+  },
+  {
+    name: "proxy/ended-keepalive-call-kept",
+    description: "Keepalives are written to an upstream call that ended before it was returned.",
+    file: "server/tools/proxy/lease/keep-alives.ts",
+    line: "if (isEnded) return;",
+    broken: "",
+  },
 ];

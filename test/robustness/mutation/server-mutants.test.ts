@@ -25,6 +25,8 @@ const killers: readonly (readonly [mutant: string, file: string, test: string])[
   ["services/derived-context", "server/services/backpressure", "the transport learns what a watch stream holds"],
   ["services/local-stream-never-dropped", "server/services/local-calls", "a caller that stops reading"],
   ["proxy/second-upstream-stream", "server/tools/proxy/upstream", "a watch that is added during"],
+  ["proxy/unlimited-watches", "server/tools/proxy/client-watches", "coalesced watches are limited"],
+  ["proxy/ended-keepalive-call-kept", "server/tools/proxy/keep-alives", "a shared keepalive stream has only"],
   ...(isLongRun ? sweepKillers : []).map(([name, title]) => [name, "robustness/abuse/sweep", title] as const),
   ["state/scrub-stale-version-unseen", "server/core/state/scrub", "stale and missing rows are detected"],
   ["state/create-order-at-any-revision", "server/core/state/create-order-cache", "reads of a wait queue match a scan"],

@@ -7,6 +7,7 @@ import { serviceDefinitions } from "../../../services/auth/rpc-path.ts";
 import { ResponseStream } from "../../../services/grpc/response-stream.ts";
 import type { CallContext } from "../../../transport/call-context.ts";
 import type { MethodDefinition, ServiceDefinition } from "../../../transport/grpc/grpc-method.ts";
+import type { ClientMemory } from "./client-memory.ts";
 import type { Namespace } from "./namespace.ts";
 import { isAllowedInNamespace, notForwardedError } from "./namespace-scope.ts";
 import { metadataOf, type OwnCall, toServerError, type Upstream } from "./upstream.ts";
@@ -17,6 +18,8 @@ export interface PassedService {
 }
 
 const same = <Bytes>(bytes: Bytes): Bytes => bytes;
+/** Unary calls that occupy an upstream stream for as long as another client chooses. */
+const waitingPaths = ["/v3lockpb.Lock/Lock", "/v3electionpb.Election/Campaign"];
 
 /**
  * @param own Handlers keyed by gRPC path. All other methods are forwarded, unless the namespace does not allow them.
@@ -27,6 +30,7 @@ export function createPassedServices(
   own: ReadonlyMap<string, OwnCall>,
   namespace: Namespace | undefined,
   queuePool: MemoryBudget,
+  memory: ClientMemory,
 ): readonly PassedService[] {
   // A namespace does not apply to Quorate's own services, some of which would reveal the keys outside it.
   const passed = serviceDefinitions
@@ -53,9 +57,13 @@ export function createPassedServices(
           throw notForwardedError(name);
         };
       } else if (responseStream) {
-        implementation[key] = (message, context) => passStream(upstream, path, message, context, response, queuePool);
+        implementation[key] = (message, context) =>
+          passStream(upstream, path, message, context, response, queuePool, memory.reserveStream(context));
       } else {
-        implementation[key] = async (message, context) => response(await upstream.unary(path, message, context));
+        implementation[key] = async (message, context) => {
+          const release = waitingPaths.includes(path) ? memory.reserveStream(context) : undefined;
+          return response(await upstream.unary(path, message, context).finally(release));
+        };
       }
     }
     return { definition, implementation };
@@ -74,6 +82,7 @@ function passStream(
   context: CallContext,
   rewrite: (message: Uint8Array) => Uint8Array,
   queuePool: MemoryBudget,
+  release: () => void,
 ): AsyncIterable<Uint8Array> {
   const waiting: Uint8Array[] = [];
   let call: StreamCall | undefined;
@@ -97,6 +106,7 @@ function passStream(
     onEnd: () => {
       isEnded = true;
       call?.cancel();
+      release();
       while (waiting.length > 0) take();
     },
   });

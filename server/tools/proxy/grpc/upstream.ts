@@ -20,8 +20,11 @@ export function metadataOf(context: CallContext): Metadata {
 }
 
 /** Returns a key that identifies the caller's credentials. Only calls with the same key may be coalesced. */
-export const credentialsKeyOf = ({ token = "", authorization = "" }: Metadata): string =>
-  JSON.stringify([token, authorization]);
+export const credentialsKeyOf = ({ token, authorization }: Metadata): string => JSON.stringify([token, authorization]);
+
+/** Returns the metadata for a stream that clients share. Any other header of one client could fail it for all. */
+export const credentialsOf = ({ metadata }: CallContext): Metadata =>
+  Object.fromEntries([...metadata].filter(([name]) => name === "token" || name === "authorization"));
 
 /** A handler that replaces plain forwarding for one method. */
 export interface OwnCall {

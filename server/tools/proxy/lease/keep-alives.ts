@@ -13,7 +13,8 @@ import { RequestStream } from "../../../services/grpc/request-stream.ts";
 import { ResponseStream } from "../../../services/grpc/response-stream.ts";
 import type { CallContext } from "../../../transport/call-context.ts";
 import { EncodedMessage } from "../../../transport/grpc/encoded-message.ts";
-import { credentialsKeyOf, metadataOf, type Upstream } from "../grpc/upstream.ts";
+import type { ClientMemory } from "../grpc/client-memory.ts";
+import { credentialsKeyOf, credentialsOf, type Upstream } from "../grpc/upstream.ts";
 
 const path = "/etcdserverpb.Lease/LeaseKeepAlive";
 const requestIdTag = 8;
@@ -179,22 +180,24 @@ class SharedKeepAlives {
   #open(): void {
     if (this.#isOpening) return;
     this.#isOpening = true;
+    let isEnded = false;
+    const onEnd = (failure: CallFailure | undefined): void => {
+      isEnded = true;
+      this.#isOpening = false;
+      this.#onEnd(failure);
+    };
     const handlers = {
       onMessage: (message: Uint8Array) => this.#onMessage(message),
-      onEnd: (failure: CallFailure | undefined) => this.#onEnd(failure),
+      onEnd,
     };
-    this.#upstream.stream(path, this.#metadata, handlers, this.#closing.signal).then(
-      (call) => {
-        this.#isOpening = false;
-        if (this.#closing.signal.aborted) return call.cancel();
-        this.#call = call;
-        for (const queue of this.#leases.values()) this.#send(queue);
-      },
-      (error: CallFailure) => {
-        this.#isOpening = false;
-        this.#onEnd(error);
-      },
-    );
+    this.#upstream.stream(path, this.#metadata, handlers, this.#closing.signal).then((call) => {
+      // A call on an unusable connection ends before it is returned.
+      if (isEnded) return;
+      this.#isOpening = false;
+      if (this.#closing.signal.aborted) return call.cancel();
+      this.#call = call;
+      for (const queue of this.#leases.values()) this.#send(queue);
+    }, onEnd);
   }
 
   #onMessage(message: Uint8Array): void {
@@ -225,32 +228,38 @@ class SharedKeepAlives {
 export class KeepAliveService {
   readonly #upstream: Upstream;
   readonly #clock: Clock;
+  readonly #memory: ClientMemory;
   readonly #check: RenewalCheck | undefined;
-  /** The groups that new clients join, by their credentials. */
+  /** The groups that new clients join, by their credentials and whether they require a leader. */
   readonly #current = new Map<string, SharedKeepAlives>();
   /** All groups that have clients. */
   readonly #all = new Set<SharedKeepAlives>();
 
-  constructor(upstream: Upstream, clock: Clock, check?: RenewalCheck) {
+  constructor(upstream: Upstream, clock: Clock, memory: ClientMemory, check?: RenewalCheck) {
+    this.#memory = memory;
     this.#check = check;
     this.#upstream = upstream;
     this.#clock = clock;
   }
 
   keepAlive(requests: AsyncIterable<KeepAlive>, context: CallContext): AsyncIterable<EncodedMessage> {
-    return this.#groupFor(metadataOf(context)).join(requests, context, this.#check);
+    return this.#groupFor(context).join(requests, context, this.#check);
   }
 
-  #groupFor(metadata: Metadata): SharedKeepAlives {
-    const credentialsKey = credentialsKeyOf(metadata);
-    const current = this.#current.get(credentialsKey);
+  #groupFor(context: CallContext): SharedKeepAlives {
+    const wantsLeader = context.metadata.get("hasleader") === "true";
+    const metadata = { ...credentialsOf(context), ...(wantsLeader && { hasleader: "true" }) };
+    const groupKey = `${credentialsKeyOf(metadata)} ${wantsLeader}`;
+    const current = this.#current.get(groupKey);
     if (current !== undefined && !current.isSilent) return current;
+    const release = this.#memory.reserveStream(context);
     const shared = new SharedKeepAlives(this.#upstream, this.#clock, metadata, () => {
+      release();
       this.#all.delete(shared);
-      if (this.#current.get(credentialsKey) === shared) this.#current.delete(credentialsKey);
+      if (this.#current.get(groupKey) === shared) this.#current.delete(groupKey);
     });
     this.#all.add(shared);
-    this.#current.set(credentialsKey, shared);
+    this.#current.set(groupKey, shared);
     return shared;
   }
 

@@ -3,7 +3,13 @@
 // member's history.
 
 import { ServerError } from "nice-grpc-common";
-import type { ResponseHeader, WatchCreateRequest, WatchRequest } from "../../../../proto/gen/etcdserverpb/rpc.ts";
+import {
+  type ResponseHeader,
+  type WatchCreateRequest,
+  WatchCreateRequest_FilterType,
+  type WatchRequest,
+  WatchResponse,
+} from "../../../../proto/gen/etcdserverpb/rpc.ts";
 import type { Clock, Timer } from "../../../lib/clock.ts";
 import type { MemoryBudget } from "../../../lib/memory-budget.ts";
 import { clampToSafeInteger } from "../../../lib/wire/wire-reader.ts";
@@ -12,6 +18,7 @@ import { ResponseStream } from "../../../services/grpc/response-stream.ts";
 import type { CallContext } from "../../../transport/call-context.ts";
 import type { EncodedMessage } from "../../../transport/grpc/encoded-message.ts";
 import { PacedStream } from "../../../transport/send-quota.ts";
+import { streamBytes } from "../grpc/client-memory.ts";
 import type { Upstream } from "../grpc/upstream.ts";
 import { minProgressIntervalMs, type UpstreamStream } from "./upstream-stream.ts";
 import type { Receiver, WatchBroadcast, WatchSpec } from "./watch-broadcast.ts";
@@ -21,6 +28,10 @@ import { messageOf } from "./watch-message.ts";
 
 export interface ClientWatchesOptions {
   readonly coalescer: WatchCoalescer;
+  /** Creates a coalescer with an upstream stream for this client alone. */
+  readonly createCoalescer: () => WatchCoalescer;
+  /** The watches and upstream streams of the client's connection. */
+  readonly budget: MemoryBudget;
   readonly upstream: Upstream;
   readonly context: CallContext;
   readonly clock: Clock;
@@ -45,6 +56,12 @@ const maxReducedQueueBytes = 64 * 1024;
 const maxWaiting = 10_000;
 /** Larger watch responses are fragmented for clients that allow it. */
 const fragmentBytes = 2 * 1024 * 1024;
+/** A member ends the shared stream if a request exceeds its limit, which is at least 512 KiB. */
+const maxRangeBytes = 256 * 1024;
+/** The approximate memory of a watch, apart from three copies of its range. */
+const watchOverheadBytes = 1024;
+const tooManyRequests = "etcdserver: too many requests";
+const knownFilters = [WatchCreateRequest_FilterType.NOPUT, WatchCreateRequest_FilterType.NODELETE];
 const everyWatch = -1n;
 const unavailable = 14;
 const staleToken = /etcdserver: (invalid auth token|revision of auth store is old)$/;
@@ -59,6 +76,7 @@ export class ClientWatches {
   readonly #held = new Set<ClientWatch>();
   readonly #requestStream: RequestStream<WatchRequest> | undefined;
   readonly responseStream: ResponseStream<EncodedMessage>;
+  #ownCoalescer: WatchCoalescer | undefined;
   #nextId = 0n;
   /** Sequence numbers of progress requests. A response also satisfies all earlier requests. */
   #progressRequests = 0;
@@ -120,7 +138,20 @@ export class ClientWatches {
 
   #release(watch: ClientWatch): void {
     watch.isHeld = false;
-    this.#options.coalescer.attach(watch);
+    (watch.ownCoalescer ?? this.#options.coalescer).attach(watch);
+  }
+
+  /**
+   * Retries a watch for which the member had no room, on the client's own upstream stream. A member reserves some watchers
+   * for each stream, and other clients may have used those of the shared one.
+   */
+  #retryAlone(watch: ClientWatch, { about }: UpstreamResponse): boolean {
+    if (about.cancelReason !== tooManyRequests || watch.ownCoalescer !== undefined || watch.isOver) return false;
+    if (this.#ownCoalescer === undefined && !this.#options.budget.tryReserve(streamBytes)) return false;
+    this.#ownCoalescer ??= this.#options.createCoalescer();
+    watch.ownCoalescer = this.#ownCoalescer;
+    this.#release(watch);
+    return true;
   }
 
   #onEnd(): void {
@@ -133,6 +164,8 @@ export class ClientWatches {
     this.#held.clear();
     for (const { charge } of this.#queue.splice(0)) charge?.release(this.#options.queuePool);
     this.#queueBytes = 0;
+    this.#ownCoalescer?.close();
+    if (this.#ownCoalescer !== undefined) this.#options.budget.release(streamBytes);
     this.#options.onEnd();
   }
 
@@ -147,16 +180,41 @@ export class ClientWatches {
     if (requestUnion?.$case === "createRequest") {
       const watch = this.#createWatch(requestUnion.value);
       this.#steps.push({ kind: "create", watch });
-      this.#options.coalescer.attach(watch);
+      this.#admit(watch);
     }
     if (requestUnion?.$case === "cancelRequest") this.#steps.push({ kind: "cancel", id: requestUnion.value.watchId });
     if (requestUnion?.$case === "progressRequest") this.#steps.push({ kind: "progress" });
     this.#advance();
   }
 
-  #createWatch(request: WatchCreateRequest): ClientWatch {
-    const { key, rangeEnd, filters, prevKv } = request;
-    return new ClientWatch(this.#options.toMember({ key, rangeEnd, filters, prevKv }), request, {
+  #admit(watch: ClientWatch): void {
+    const { coalescer, budget } = this.#options;
+    const rangeBytes = watch.spec.key.length + watch.spec.rangeEnd.length;
+    const bytes = watchOverheadBytes + 3 * rangeBytes;
+    if (rangeBytes > maxRangeBytes)
+      this.#reject(watch, "grpc-proxy: failed to create a watch: its keys exceed 256 KiB; watch a shorter prefix");
+    else if (!budget.tryReserve(bytes)) this.#reject(watch, tooManyRequests);
+    else {
+      watch.onFinished = () => budget.release(bytes);
+      coalescer.attach(watch);
+    }
+  }
+
+  #reject(watch: ClientWatch, cancelReason: string): void {
+    const about = WatchResponse.create({ header: this.#header(), created: true, canceled: true, cancelReason });
+    watch.end = { about, events: [] };
+  }
+
+  #createWatch({ key, rangeEnd, filters, prevKv, ...request }: WatchCreateRequest): ClientWatch {
+    // Copies, because the decoded fields retain the whole message, and filters may be repeated.
+    const spec = {
+      key: new Uint8Array(key),
+      rangeEnd: new Uint8Array(rangeEnd),
+      filters: knownFilters.filter((filter) => filters.includes(filter)),
+      prevKv,
+    };
+    return new ClientWatch(this.#options.toMember(spec), request, {
+      retry: (watch, response) => this.#retryAlone(watch, response),
       onDecided: () => this.#advance(),
       onEvents: (watch, batch) => {
         const partBytes = request.fragment ? fragmentBytes : Number.POSITIVE_INFINITY;
@@ -184,6 +242,7 @@ export class ClientWatches {
   #sendCreated(watch: ClientWatch): void {
     const { end, request } = watch;
     if (!watch.isCreated) {
+      watch.finish();
       this.#send(messageOf({ ...end!.about, watchId: everyWatch }));
       return;
     }
@@ -221,7 +280,9 @@ export class ClientWatches {
       return;
     }
     this.#send(messageOf({ ...about, created: false, watchId: watch.id! }));
-    if (about.compactRevision === 0n) this.#watches.delete(watch.id!);
+    if (about.compactRevision !== 0n) return;
+    this.#watches.delete(watch.id!);
+    watch.finish();
   }
 
   #cancel(watchId: bigint): void {
@@ -278,7 +339,11 @@ export class ClientWatches {
 
 // One client watch. It connects a broadcast to the client's stream.
 
+type WatchSettings = Omit<WatchCreateRequest, keyof WatchSpec>;
+
 interface ClientWatchEvents {
+  /** Returns true if it has attached a rejected watch elsewhere. */
+  retry(watch: ClientWatch, response: UpstreamResponse): boolean;
   /** The member has accepted or rejected the watch. */
   onDecided(): void;
   /** Called only after the created response has been queued for the client. */
@@ -289,7 +354,7 @@ interface ClientWatchEvents {
 
 class ClientWatch implements Receiver {
   readonly spec: WatchSpec;
-  readonly request: WatchCreateRequest;
+  readonly request: WatchSettings;
   readonly #events: ClientWatchEvents;
   next: number;
   broadcast: WatchBroadcast | undefined = undefined;
@@ -301,8 +366,11 @@ class ClientWatch implements Receiver {
   /** Whether the watch is detached for backpressure. It resumes from `next`. */
   isHeld = false;
   isOver = false;
+  /** Set if the watch does not use the coalescer that clients share. */
+  ownCoalescer: WatchCoalescer | undefined;
+  onFinished: (() => void) | undefined;
 
-  constructor(spec: WatchSpec, request: WatchCreateRequest, events: ClientWatchEvents) {
+  constructor(spec: WatchSpec, request: WatchSettings, events: ClientWatchEvents) {
     this.spec = spec;
     this.request = request;
     this.#events = events;
@@ -315,8 +383,9 @@ class ClientWatch implements Receiver {
     this.broadcast?.leave(this);
   }
 
-  /** Ends the watch after the client has cancelled it or disconnected. */
+  /** Ends the watch and releases its memory. Idempotent. */
   finish(): void {
+    if (!this.isOver) this.onFinished?.();
     this.isOver = true;
     this.broadcast?.leave(this);
   }
@@ -347,6 +416,7 @@ class ClientWatch implements Receiver {
   }
 
   onCanceled(response: UpstreamResponse): void {
+    if (this.#events.retry(this, response)) return;
     this.end = response;
     if (this.id === undefined) this.#events.onDecided();
     else this.#events.onCanceled(this, response);

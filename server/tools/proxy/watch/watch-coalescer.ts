@@ -3,7 +3,9 @@
 
 import { byteStringFrom } from "../../../lib/byte-string.ts";
 import type { Clock, Timer } from "../../../lib/clock.ts";
+import type { MemoryBudget } from "../../../lib/memory-budget.ts";
 import { repeat } from "../../../lib/sleep.ts";
+import { streamBytes } from "../grpc/client-memory.ts";
 import { UpstreamStream, type UpstreamStreamOptions, type UpstreamWatcher } from "./upstream-stream.ts";
 import type { WatchSpec } from "./watch-broadcast.ts";
 import { type Receiver, WatchBroadcast } from "./watch-broadcast.ts";
@@ -14,8 +16,8 @@ interface RangeBroadcasts {
   /** Runs on the upstream stream that all ranges share. */
   main: WatchBroadcast | undefined;
   /**
-   * Broadcasts that are replaying history. Each has its own stream, so that it does not block progress notifications on
-   * the shared one.
+   * Broadcasts that are replaying history. Each has its own stream if one is available, so that it does not block
+   * progress notifications on the shared one.
    */
   readonly behind: Set<WatchBroadcast>;
   /** When a member last authorized a watch of the range. */
@@ -36,6 +38,8 @@ const mainProgressIntervalMs = 30_000;
 
 export interface WatchCoalescerOptions extends UpstreamStreamOptions {
   readonly onShared: (events: number) => void;
+  /** Limits the streams that replaying broadcasts have to themselves, for all coalescers together. */
+  readonly replayStreams: MemoryBudget;
 }
 
 /** The watches of all clients that have the same credentials. */
@@ -44,6 +48,7 @@ export class WatchCoalescer {
   readonly #clock: Clock;
   readonly #groups = new Map<string, RangeBroadcasts>();
   readonly #stream: UpstreamStream;
+  /** The broadcasts that have their own stream. */
   readonly #behind = new Set<WatchBroadcast>();
   #timer: Timer | undefined;
   readonly #mainTimer: Timer;
@@ -111,9 +116,10 @@ export class WatchCoalescer {
 
   #start(name: string, group: RangeBroadcasts, { spec, next }: Receiver): WatchBroadcast {
     const isMain = group.main === undefined;
+    const isAlone = !isMain && this.#options.replayStreams.tryReserve(streamBytes);
     const broadcast: WatchBroadcast = new WatchBroadcast({
       spec,
-      stream: isMain ? this.#stream : new UpstreamStream(this.#options),
+      stream: isAlone ? new UpstreamStream(this.#options) : this.#stream,
       start: next,
       onChange: () => this.#onChange(name, group, broadcast),
       onLeft: (receiver) => this.attach(receiver),
@@ -123,8 +129,8 @@ export class WatchCoalescer {
       },
     });
     if (isMain) group.main = broadcast;
-    else {
-      group.behind.add(broadcast);
+    else group.behind.add(broadcast);
+    if (isAlone) {
       this.#behind.add(broadcast);
       this.#scheduleProgress();
     }
@@ -134,8 +140,9 @@ export class WatchCoalescer {
   #onChange(name: string, group: RangeBroadcasts, broadcast: WatchBroadcast): void {
     if (broadcast.isEnded) {
       if (group.main === broadcast) group.main = undefined;
-      if (group.behind.delete(broadcast)) {
-        this.#behind.delete(broadcast);
+      group.behind.delete(broadcast);
+      if (this.#behind.delete(broadcast)) {
+        this.#options.replayStreams.release(streamBytes);
         broadcast.stream.close();
       }
       const isDone = group.main === undefined && group.behind.size === 0;
@@ -156,7 +163,9 @@ export class WatchCoalescer {
   }
 
   #requestMainProgress(): void {
-    const broadcasts = [...this.#groups.values()].flatMap(({ main }) => main ?? []);
+    const broadcasts = [...this.#groups.values()]
+      .flatMap(({ main, behind }) => (main === undefined ? [...behind] : [main, ...behind]))
+      .filter(({ stream }) => stream === this.#stream);
     this.#stream.requestProgress((revision) => {
       for (const broadcast of broadcasts) broadcast.reach(revision);
     });

@@ -1,14 +1,16 @@
 // The proxy's Watch service. Watches are coalesced only among clients with the same credentials.
 
 import type { WatchRequest } from "../../../../proto/gen/etcdserverpb/rpc.ts";
+import type { Metadata } from "../../../../sdk/internal.ts";
 import type { Clock } from "../../../lib/clock.ts";
 import type { Logger } from "../../../lib/logger.ts";
-import type { MemoryBudget } from "../../../lib/memory-budget.ts";
+import { MemoryBudget } from "../../../lib/memory-budget.ts";
 import type { Metrics } from "../../../lib/metrics/metrics.ts";
 import type { CallContext } from "../../../transport/call-context.ts";
 import type { EncodedMessage } from "../../../transport/grpc/encoded-message.ts";
+import { type ClientMemory, streamBytes } from "../grpc/client-memory.ts";
 import type { Namespace } from "../grpc/namespace.ts";
-import { credentialsKeyOf, metadataOf, type Upstream } from "../grpc/upstream.ts";
+import { credentialsKeyOf, credentialsOf, type Upstream } from "../grpc/upstream.ts";
 import { ClientWatches } from "./client-watches.ts";
 import { WatchCoalescer } from "./watch-coalescer.ts";
 
@@ -20,17 +22,21 @@ export interface WatchServiceOptions {
   readonly metrics: Metrics;
   /** The queued messages of all streams. */
   readonly queuePool: MemoryBudget;
+  readonly memory: ClientMemory;
 }
 
 /** Clients with the same credentials. */
 interface Group {
   readonly coalescer: WatchCoalescer;
   readonly clients: Set<ClientWatches>;
+  /** Releases the upstream stream, which is charged to the first client. */
+  readonly release: () => void;
 }
 
 export class WatchService {
   readonly #options: WatchServiceOptions;
   readonly #groups = new Map<string, Group>();
+  readonly #replayStreams = new MemoryBudget(256 * streamBytes);
 
   constructor(options: WatchServiceOptions) {
     this.#options = options;
@@ -42,13 +48,15 @@ export class WatchService {
   }
 
   watch(requests: AsyncIterable<WatchRequest>, context: CallContext): AsyncIterable<EncodedMessage> {
-    const { upstream, namespace, clock, queuePool } = this.#options;
-    const { hasleader: _, ...metadata } = metadataOf(context);
+    const { upstream, namespace, clock, queuePool, memory } = this.#options;
+    const metadata = credentialsOf(context);
     const credentialsKey = credentialsKeyOf(metadata);
-    const group = this.#groups.get(credentialsKey) ?? this.#createGroup(metadata);
+    const group = this.#groups.get(credentialsKey) ?? this.#createGroup(metadata, memory.reserveStream(context));
     this.#groups.set(credentialsKey, group);
     const client: ClientWatches = new ClientWatches(requests, {
       coalescer: group.coalescer,
+      createCoalescer: () => this.#createCoalescer(metadata, () => client.failIfLeaderRequired()),
+      budget: memory.budgetOf(context),
       upstream,
       context,
       clock,
@@ -59,28 +67,34 @@ export class WatchService {
         if (group.clients.size > 0) return;
         this.#groups.delete(credentialsKey);
         group.coalescer.close();
+        group.release();
       },
     });
     group.clients.add(client);
     return client.responseStream;
   }
 
-  #createGroup(metadata: { readonly [name: string]: string }): Group {
+  #createGroup(metadata: Metadata, release: () => void): Group {
+    const clients = new Set<ClientWatches>();
+    const coalescer = this.#createCoalescer(metadata, () => {
+      for (const client of [...clients]) client.failIfLeaderRequired();
+    });
+    return { coalescer, clients, release };
+  }
+
+  #createCoalescer(metadata: Metadata, onDown: () => void): WatchCoalescer {
     const { upstream, namespace, clock, logger, metrics } = this.#options;
     const coalesced = metrics.counter("etcd_grpc_proxy_events_coalescing_total");
-    const clients = new Set<ClientWatches>();
-    const coalescer = new WatchCoalescer({
+    return new WatchCoalescer({
       upstream,
       metadata,
       clock,
       logger: logger.child("proxy/watch"),
       ...(namespace === undefined ? {} : { rewrite: namespace.toClientEvent }),
-      onDown: () => {
-        for (const client of [...clients]) client.failIfLeaderRequired();
-      },
+      onDown,
+      replayStreams: this.#replayStreams,
       onShared: (events) => coalesced.add(events),
     });
-    return { coalescer, clients };
   }
 
   close(): void {

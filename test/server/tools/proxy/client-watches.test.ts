@@ -1,7 +1,7 @@
 // One client's watch stream on the proxy, with a fake upstream.
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { WatchRequest } from "../../../../proto/gen/etcdserverpb/rpc.ts";
+import { WatchRequest, WatchResponse } from "../../../../proto/gen/etcdserverpb/rpc.ts";
 import { MemoryBudget } from "../../../../server/lib/memory-budget.ts";
 import { ClientWatches } from "../../../../server/tools/proxy/watch/client-watches.ts";
 import type { Receiver } from "../../../../server/tools/proxy/watch/watch-broadcast.ts";
@@ -21,6 +21,8 @@ test("a flood of progress requests is forwarded as the first and the last", asyn
   }
   const { responseStream } = new ClientWatches(requests(), {
     coalescer: { attach } as never,
+    createCoalescer: () => assert.fail("no watch is rejected"),
+    budget: new MemoryBudget(4096),
     upstream: { revision: 1, header: { clusterId: 1n, memberId: 1n, revision: 1n, raftTerm: 1n } } as never,
     context: { signal: new AbortController().signal } as never,
     clock,
@@ -33,4 +35,35 @@ test("a flood of progress requests is forwarded as the first and the last", asyn
   await clock.advance(1000);
   assert.equal(forwarded, 2);
   responseStream.end();
+});
+
+test("coalesced watches are limited, and each way to end one releases its memory", async () => {
+  const clock = new VirtualClock();
+  const budget = new MemoryBudget(4 * 1024);
+  const attached: Receiver[] = [];
+  async function* requests(): AsyncGenerator<WatchRequest> {
+    for (let count = 0; count < 10; count++)
+      yield WatchRequest.fromPartial({ requestUnion: { $case: "createRequest", value: {} } });
+    yield { requestUnion: { $case: "cancelRequest", value: { watchId: 0n } } };
+  }
+  const { responseStream } = new ClientWatches(requests(), {
+    coalescer: { attach: (watch: Receiver) => attached.push(watch) } as never,
+    createCoalescer: () => assert.fail("the member has room"),
+    budget,
+    upstream: { revision: 1, header: { clusterId: 1n, memberId: 1n, revision: 1n, raftTerm: 1n } } as never,
+    context: { signal: new AbortController().signal } as never,
+    clock,
+    toMember: (spec) => spec,
+    queuePool: new MemoryBudget(1024),
+    onEnd() {},
+  });
+  await clock.settle();
+  assert.equal(attached.length, 4);
+  const denial = { about: WatchResponse.create({ created: true, canceled: true, cancelReason: "denied" }), events: [] };
+  for (const watch of attached.slice(0, 3)) watch.onCreated();
+  attached[3]!.onCanceled(denial);
+  attached[2]!.onCanceled(denial);
+  assert.equal(budget.usedBytes, 1024);
+  responseStream.end();
+  assert.equal(budget.usedBytes, 0);
 });
