@@ -10,6 +10,8 @@ export interface HeldResponseOptions {
   readonly sendQuota?: ClientSendQuota | undefined;
   /** Releases the response when it aborts. */
   readonly signal: AbortSignal;
+  /** Called when the response is dropped. A sender that waits for its client may still refer to the content. */
+  readonly abortResponse?: (() => void) | undefined;
   readonly clock: Clock;
 }
 
@@ -19,18 +21,20 @@ export class HeldResponse<Content> {
   readonly #sizeBytes: number;
   readonly #clock: Clock;
   readonly #signal: AbortSignal;
+  readonly #abortResponse: (() => void) | undefined;
   readonly #rate = new DrainRate();
   #content: Content | undefined;
   #charge: SendCharge | undefined;
   #sentBytes = 0;
   #timer: Timer | undefined;
 
-  /** The caller must keep no other reference to `content`, and must call {@link release}. */
-  constructor(content: Content, sizeBytes: number, { sendQuota, signal, clock }: HeldResponseOptions) {
+  /** The caller must call {@link release}. Without `abortResponse`, it must keep no other reference to `content`. */
+  constructor(content: Content, sizeBytes: number, { sendQuota, signal, abortResponse, clock }: HeldResponseOptions) {
     this.#content = content;
     this.#sizeBytes = sizeBytes;
     this.#clock = clock;
     this.#signal = signal;
+    this.#abortResponse = abortResponse;
     if (sendQuota === undefined || signal.aborted) return;
     this.#charge = sendQuota.charge(sizeBytes);
     signal.addEventListener("abort", this.release);
@@ -63,7 +67,9 @@ export class HeldResponse<Content> {
 
   #sample(): void {
     this.#rate.sample(this.#sentBytes, Math.max(1, this.#sizeBytes - this.#sentBytes));
-    if (this.#rate.isTooSlow && this.#charge?.isContended() === true) this.release();
-    else this.#timer = this.#clock.setTimer(sampleMs, () => this.#sample());
+    if (this.#rate.isTooSlow && this.#charge?.isContended() === true) {
+      this.release();
+      this.#abortResponse?.();
+    } else this.#timer = this.#clock.setTimer(sampleMs, () => this.#sample());
   }
 }

@@ -51,9 +51,7 @@ export class HttpCallers {
       if (sizeBytes > maxAnonymousBodyBytes) await this.#authenticate(caller);
       return chunk;
     };
-    const { method, target, host, headers, protocol, connection, signal } = request;
-    const body = { [Symbol.asyncIterator]: () => ({ next }) };
-    return { method, target, host, headers, protocol, connection, signal, body };
+    return { ...request, body: { [Symbol.asyncIterator]: () => ({ next }) } };
   }
 
   async #authenticate(caller: LocalCaller): Promise<void> {
@@ -66,7 +64,7 @@ export class HttpCallers {
   }
 
   /** Returns the caller of a request. The token is the `Authorization` header, with or without the `Bearer` prefix. */
-  callerOf({ headers, connection, signal }: HttpRequest): HttpCaller {
+  callerOf({ headers, connection, signal, abortResponse }: HttpRequest): HttpCaller {
     const metadata = new Map<string, string>();
     const set = (name: string, value: string | undefined): void => {
       // Metadata must be ASCII. Replace other characters, so that such a token is invalid instead of missing.
@@ -80,6 +78,6 @@ export class HttpCallers {
       this.#sendQuotas.set(connection, sendQuota);
     }
     // As in etcd, HTTP requests are not authenticated by client certificate, since a proxy may use one for many users.
-    return { metadata, connection: { ...connection, clientCertificate: undefined }, sendQuota, signal };
+    return { metadata, connection: { ...connection, clientCertificate: undefined }, sendQuota, signal, abortResponse };
   }
 }

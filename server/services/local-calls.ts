@@ -9,7 +9,7 @@ import { type GrpcMethod, methodsOf } from "../transport/grpc/grpc-method.ts";
 import { abortKindOf, CallAborted, type GrpcStatus, statusOfError } from "../transport/grpc/grpc-status.ts";
 import { undecodableRequest } from "../transport/grpc/request-errors.ts";
 import type { Pacer } from "../transport/pacer.ts";
-import type { ClientSendQuota } from "../transport/send-quota.ts";
+import type { ClientSendQuota, SendCharge } from "../transport/send-quota.ts";
 import type { BoundService } from "./grpc/bound-service.ts";
 import type { RateTicket } from "./quota/request-kinds.ts";
 
@@ -20,6 +20,10 @@ export interface LocalCaller {
   readonly connection: ConnectionInfo;
   /** The client's send quota. Default: no backpressure. */
   readonly sendQuota?: ClientSendQuota;
+  /** How many copies of a stream's response the caller holds until it takes the next, to be charged to `sendQuota`. Default: 0. */
+  readonly heldCopies?: number;
+  /** Makes a caller that waits for its client give up what it holds. */
+  readonly abortResponse?: () => void;
   /** Makes the calls count as one request for rate limiting. Default: each call is limited separately. */
   readonly ticket?: RateTicket;
   /** Cancels the call. */
@@ -34,13 +38,19 @@ export interface LocalCallsOptions {
   readonly clock: Clock;
 }
 
+/** A response with which a stream's caller is still busy. */
+interface UnreadResponse {
+  readonly caller: LocalCaller;
+  readonly charges: readonly (SendCharge | undefined)[];
+  sweeps: number;
+}
+
 export class LocalCalls {
   readonly #methods: ReadonlyMap<string, GrpcMethod>;
   readonly #observer: CallObserver;
   readonly #pacer: Pacer | undefined;
   readonly #clock: Clock;
-  /** The streams whose callers are busy with a response, and the number of sweeps that each has taken for it. */
-  readonly #unread = new Map<CallContext, number>();
+  readonly #unread = new Map<CallContext, UnreadResponse>();
   #sweepTimer: Timer | undefined;
 
   constructor(services: readonly BoundService[], { observer, pacer, clock }: LocalCallsOptions) {
@@ -107,10 +117,13 @@ export class LocalCalls {
         // A send quota paces responses before they are built. Here they would hold memory that no pool counts.
         if (this.#pacer !== undefined && caller.sendQuota === undefined)
           await this.#pacer.wait(caller.connection.account);
-        if (context.holdsContendedMemory !== undefined) this.#unread.set(context, 0);
+        const message = this.#encode(method, response);
+        // Separate charges go to the pool that the handler consults before it builds a response of this size.
+        const charges = Array.from({ length: caller.heldCopies ?? 0 }, () => caller.sendQuota?.charge(message.length));
+        this.#unread.set(context, { caller, charges, sweeps: 0 });
         this.#scheduleSweep();
-        yield this.#encode(method, response);
-        this.#unread.delete(context);
+        yield message;
+        this.#release(context);
         if (ended.signal.reason === tooSlow) throw tooSlow;
       }
       end();
@@ -118,7 +131,7 @@ export class LocalCalls {
       end(error);
       throw error;
     } finally {
-      this.#unread.delete(context);
+      this.#release(context);
       caller.signal.removeEventListener("abort", forwardAbort);
       ended.abort(cancelledByCaller);
       // Has an effect only if the caller ended the iteration early.
@@ -126,15 +139,21 @@ export class LocalCalls {
     }
   }
 
+  #release(context: CallContext): void {
+    for (const charge of this.#unread.get(context)?.charges ?? []) charge?.release();
+    this.#unread.delete(context);
+  }
+
   /** The transport drops a slow client by what it has buffered, and cannot see what a local call holds behind that. */
   #scheduleSweep(): void {
     if (this.#unread.size === 0) return;
     this.#sweepTimer ??= this.#clock.setTimer(sweepIntervalMs, () => {
       this.#sweepTimer = undefined;
-      for (const [context, sweeps] of this.#unread) {
-        if (sweeps >= maxUnreadSweeps && context.holdsContendedMemory?.()) context.abort?.(tooSlow);
-        if (context.signal.aborted) this.#unread.delete(context);
-        else this.#unread.set(context, sweeps + 1);
+      for (const [context, response] of this.#unread) {
+        if (response.caller.signal.aborted) this.#release(context);
+        if (response.sweeps++ < maxUnreadSweeps) continue;
+        if (context.holdsContendedMemory?.()) context.abort?.(tooSlow);
+        if (response.charges[0]?.isContended()) response.caller.abortResponse?.();
       }
       this.#scheduleSweep();
     });

@@ -59,7 +59,8 @@ export function createGateway({ calls, callers, maxMessageBytes, bodyPool, clock
       budget,
       clock,
     });
-    const encoding = { type: shape.response, sendQuota: caller.sendQuota, signal: caller.signal, clock };
+    const { sendQuota, signal, abortResponse } = caller;
+    const encoding = { type: shape.response, sendQuota, signal, abortResponse, clock };
     const call = { method, isRequestStream: shape.requestStream, body, caller, encoding };
     try {
       return shape.responseStream ? await handleStream(calls, call) : await handleUnary(calls, call);

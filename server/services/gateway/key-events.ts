@@ -23,6 +23,8 @@ export interface KeyEventsOptions {
 }
 
 const keepAliveMs = 15_000;
+/** A response, its encoding, its text, and the bytes of that text in the transport. */
+const heldCopies = 4;
 
 const usage = `Usage: GET /events?prefix=/app/ or /events?key=/app/a streams the current keys and then their changes.
 Add &revision=N to skip the current keys and stream the changes from revision N.`;
@@ -52,7 +54,7 @@ export function createKeyEvents(options: KeyEventsOptions): HttpHandler {
     const authorization = request.headers.get("authorization");
     try {
       const caller = await options.basicAuth.resolve(options.callers.callerOf(request), authorization);
-      const events = streamEvents(options, subscription, caller);
+      const events = streamEvents(options, subscription, { ...caller, heldCopies });
       // Wait for the first event, so that an early failure can still set the HTTP status.
       const first = await events.next();
       return { status: 200, headers, body: rest(first, events, signal) };

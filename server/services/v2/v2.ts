@@ -80,6 +80,8 @@ export function createV2(options: V2Options): HttpHandler {
 
 /** A stream yields to the event loop after this many events, because one revision can have thousands. */
 const eventsPerTurn = 64;
+/** A watch response, its encoding, an event's value as a string, its JSON, and the bytes of that in the transport. */
+const heldCopies = 5;
 
 class KeysHandler {
   readonly #options: V2Options;
@@ -128,7 +130,7 @@ class KeysHandler {
     const { header, ranges } = await this.#readableRanges(path, isRecursive, caller);
     const fromRevision = waitIndex === 0n ? header.revision + 1n : waitIndex;
     await this.#assertNotCompacted(path, fromRevision, header.revision, caller);
-    const events = eventsOf(store, { path, ranges, fromRevision }, caller, this.#options.clock);
+    const events = eventsOf(store, { path, ranges, fromRevision }, { ...caller, heldCopies }, this.#options.clock);
     return { status: 200, headers: this.#headersAt(header), body: this.#bodyOf(events, isStream) };
   }
 

@@ -140,6 +140,7 @@ export class H2HttpExchange implements StreamOwner {
       protocol: "HTTP/2",
       connection: this.#options.connection,
       signal: this.#controller.signal,
+      abortResponse: () => this.#reject(503, "the response is read too slowly"),
       body: this.#body as AsyncIterable<unknown> as AsyncIterable<Uint8Array>,
     };
   }

@@ -17,6 +17,8 @@ export interface HttpRequest {
   readonly connection: ConnectionInfo;
   /** Aborted when the client disconnects, or on shutdown if the response is streaming. */
   readonly signal: AbortSignal;
+  /** Cuts the response short without waiting for the client, which frees what its body holds. */
+  readonly abortResponse: () => void;
   /** The request body. It can be read only once, for example with {@link readBody}. */
   readonly body: AsyncIterable<Uint8Array>;
 }

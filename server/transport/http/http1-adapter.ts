@@ -176,7 +176,7 @@ export class Http1Adapter {
       // The response may have been sent with keep-alive before the shutdown began.
       else if (this.#isDraining && connection.exchanges.size === 0) socket.end();
     });
-    const result = await respond(handler, toRequest(exchange, connection.info), onError);
+    const result = await respond(handler, toRequest(exchange, socket, connection.info), onError);
     // Node.js delivers the last body chunk before it marks the message as complete.
     if (!message.complete) await nextTurn(clock);
     try {
@@ -324,7 +324,7 @@ function drained({ response, onEnd }: Exchange): Promise<void> {
   });
 }
 
-function toRequest({ message, controller }: Exchange, connection: ConnectionInfo): HttpRequest {
+function toRequest({ message, controller }: Exchange, socket: Duplex, connection: ConnectionInfo): HttpRequest {
   const headers = new Map<string, string>();
   for (const [name, value] of Object.entries(message.headers)) {
     if (value !== undefined) headers.set(name, Array.isArray(value) ? value.join(", ") : value);
@@ -337,6 +337,7 @@ function toRequest({ message, controller }: Exchange, connection: ConnectionInfo
     protocol: "HTTP/1.1",
     connection,
     signal: controller.signal,
+    abortResponse: () => socket.destroy(),
     body: message as AsyncIterable<Buffer>,
   };
 }

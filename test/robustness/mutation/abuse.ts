@@ -23,8 +23,8 @@ export const abuseMutants: readonly Mutant[] = [
     name: "services/local-stream-never-dropped",
     description: "An in-process watch keeps contended memory while its client does not read.",
     file: "server/services/local-calls.ts",
-    line: "sweeps >= maxUnreadSweeps &&",
-    broken: "false &&",
+    line: "response.sweeps++ < maxUnreadSweeps",
+    broken: "true",
   },
   {
     name: "proxy/second-upstream-stream",

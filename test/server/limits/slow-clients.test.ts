@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { type IncomingMessage, request } from "node:http";
+import type { ClientHttp2Stream } from "node:http2";
 import type { Socket } from "node:net";
 import { test } from "node:test";
 import { CampaignRequest } from "../../../proto/gen/v3electionpb/v3election.ts";
@@ -187,6 +188,45 @@ test("slow readers of large responses do not stop other clients", linuxOnly, asy
     }
     assert.equal((await raw.call(rangePath, frame(listOf("small/")), { token: scene.token })).status, 0);
   });
+});
+
+test("HTTP streams that are not read are charged, and aborted when others need the memory", async (t) => {
+  const scene = await Scene.start(t);
+  const valueBytes = 1_200_000;
+  const basic = { authorization: `Basic ${btoa(`${credentials.username}:${credentials.password}`)}` };
+  const body = new URLSearchParams({ value: "x".repeat(valueBytes) });
+  const written = await fetch(`${scene.member.endpoint}/v2/keys/large`, { method: "PUT", headers: basic, body });
+  await written.arrayBuffer();
+  assert.equal(written.status, 201);
+  const create_request = { key: btoa("\0"), range_end: btoa("\0"), start_revision: 1 };
+  const streams = [
+    { path: "/v3/watch", copies: 1, json: JSON.stringify({ create_request }) },
+    { path: "/events?prefix=&revision=1", copies: 4 },
+    { path: "/v2/keys/large?wait=true&stream=true&waitIndex=1", copies: 5 },
+  ];
+  const watchers = (): Promise<number> => scene.metric("etcd_debugging_mvcc_watcher_total");
+  for (const { path, copies, json } of streams) {
+    await t.test(path, async () => {
+      await waitFor("no watcher is left", async () => (await watchers()) === 0);
+      const headers = json === undefined ? { ...basic, ":method": "GET" } : { authorization: scene.token };
+      const connections: RawGrpc[] = [];
+      const stall = async (): Promise<ClientHttp2Stream> => {
+        connections.push(scene.connect());
+        const stream = connections.at(-1)!.open(path, { ...headers, "content-type": "application/json" });
+        const [response] = await once(stream.end(json), "response");
+        assert.equal(response[":status"], 200);
+        return stream;
+      };
+      try {
+        const first = await stall();
+        await waitFor("it is charged", async () => (await scene.pool("large_responses")) >= copies * valueBytes);
+        // Further clients fill the pool, and wait for it.
+        await waitFor("it is aborted", () => stall().then(() => first.closed), 60_000, 50 * copies);
+      } finally {
+        for (const { session } of connections) session.destroy();
+      }
+    });
+  }
 });
 
 test("unfinished uploads give up their memory to other clients", async (t) => {

@@ -193,6 +193,7 @@ export class InProcessServices {
       protocol: "HTTP/1.1",
       connection,
       signal: gone.signal,
+      abortResponse: () => gone.abort(),
       body: only(Buffer.from(body)),
     };
     const response = await this.#httpHandler(request);
