@@ -20,7 +20,10 @@ export interface LocalCaller {
   readonly connection: ConnectionInfo;
   /** The client's send quota. Default: no backpressure. */
   readonly sendQuota?: ClientSendQuota;
-  /** How many copies of a stream's response the caller holds until it takes the next, to be charged to `sendQuota`. Default: 0. */
+  /**
+   * How many copies of a stream's response to charge to `sendQuota` until the caller takes the next. If it is set, a large
+   * response is followed by {@link filler}.
+   */
   readonly heldCopies?: number;
   /** Makes a caller that waits for its client give up what it holds. */
   readonly abortResponse?: () => void;
@@ -37,6 +40,13 @@ export interface LocalCallsOptions {
   readonly pacer?: Pacer;
   readonly clock: Clock;
 }
+
+/**
+ * Not a response. A suspended generator keeps its last value, so an idle stream would hold its last response in each
+ * generator on the way to the client. Callers pass an empty value on in its place, which replaces those copies.
+ */
+export const filler: Uint8Array = new Uint8Array();
+const maxRetainedBytes = 16 * 1024;
 
 /** A response with which a stream's caller is still busy. */
 interface UnreadResponse {
@@ -117,7 +127,7 @@ export class LocalCalls {
         // A send quota paces responses before they are built. Here they would hold memory that no pool counts.
         if (this.#pacer !== undefined && caller.sendQuota === undefined)
           await this.#pacer.wait(caller.connection.account);
-        const message = this.#encode(method, response);
+        let message = this.#encode(method, response);
         // Separate charges go to the pool that the handler consults before it builds a response of this size.
         const charges = Array.from({ length: caller.heldCopies ?? 0 }, () => caller.sendQuota?.charge(message.length));
         this.#unread.set(context, { caller, charges, sweeps: 0 });
@@ -125,6 +135,9 @@ export class LocalCalls {
         yield message;
         this.#release(context);
         if (ended.signal.reason === tooSlow) throw tooSlow;
+        if (message.length <= maxRetainedBytes || caller.heldCopies === undefined) continue;
+        message = filler;
+        yield message;
       }
       end();
     } catch (error) {

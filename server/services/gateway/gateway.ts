@@ -13,7 +13,7 @@ import { ChunkStart, discardBody, type HttpHandler, type HttpResponse } from "..
 import { guaranteedConnectionBytes } from "../../transport/limits.ts";
 import { HeldResponse, type HeldResponseOptions } from "../held-response.ts";
 import type { HttpCallers } from "../http-callers.ts";
-import type { LocalCaller, LocalCalls } from "../local-calls.ts";
+import { filler, type LocalCaller, type LocalCalls } from "../local-calls.ts";
 import { methodAt } from "./gateway-paths.ts";
 import { clientStatusOf, errorJson, errorResponse, httpStatusOf, notFound, wrongMethod } from "./gateway-status.ts";
 import { JsonError, JsonValues } from "./json-values.ts";
@@ -87,7 +87,8 @@ async function handleStream(calls: LocalCalls, call: Call): Promise<HttpResponse
   const { method, isRequestStream, body, caller } = call;
   const first = await body.next();
   const requests = isRequestStream ? remaining(first, body) : (first ?? new Uint8Array());
-  const responses = calls.stream(method, requests, caller);
+  // `toLine` charges each message itself.
+  const responses = calls.stream(method, requests, { ...caller, heldCopies: 0 });
   try {
     // Wait for the first response, so that an early failure can still set the HTTP status.
     const response = await responses.next();
@@ -119,7 +120,7 @@ async function* toLines(
   try {
     for (let response = first; response.done !== true; response = await responses.next()) {
       isWithinLine = true;
-      yield* toLine(response.value, encoding);
+      yield* response.value === filler ? [] : toLine(response.value, encoding);
       isWithinLine = false;
     }
   } catch (error) {

@@ -11,7 +11,7 @@ import { sleep } from "../../lib/sleep.ts";
 import { discardBody, type HttpHandler, type HttpRequest, textResponse } from "../../transport/http/http-handler.ts";
 import { type BasicAuth, challenge, isUnknownCaller } from "../basic-auth.ts";
 import type { HttpCallers } from "../http-callers.ts";
-import type { LocalCaller, LocalCalls } from "../local-calls.ts";
+import { filler, type LocalCaller, type LocalCalls } from "../local-calls.ts";
 import { LocalStore } from "../local-store.ts";
 import { clientStatusOf, errorResponse } from "./gateway-status.ts";
 
@@ -57,7 +57,7 @@ export function createKeyEvents(options: KeyEventsOptions): HttpHandler {
       const events = streamEvents(options, subscription, { ...caller, heldCopies });
       // Wait for the first event, so that an early failure can still set the HTTP status.
       const first = await events.next();
-      return { status: 200, headers, body: rest(first, events, signal) };
+      return { status: 200, headers, body: rest([first], events, signal) };
     } catch (error) {
       const status = clientStatusOf(error, signal);
       // Make the next request authenticate again.
@@ -85,13 +85,14 @@ function parseSubscription({ target, headers: fields }: HttpRequest): Subscripti
   return { key: bytesOf(start === "" ? "\0" : start), rangeEnd: bytesOf(endOfPrefix(start) ?? "\0"), fromRevision };
 }
 
+/** @param first Is emptied, so that the stream does not keep its first event. */
 async function* rest(
-  first: IteratorResult<string, void>,
+  first: IteratorResult<string, void>[],
   events: AsyncGenerator<string, void, undefined>,
   signal: AbortSignal,
 ): AsyncGenerator<string, void, undefined> {
   try {
-    for (let event = first; event.done !== true; event = await events.next()) yield event.value;
+    for (let event = first.pop()!; event.done !== true; event = await events.next()) yield event.value;
   } catch (error) {
     // The headers have been sent. The client reconnects and then receives the HTTP status.
     const { details } = clientStatusOf(error, signal);
@@ -150,7 +151,8 @@ async function* streamChanges(
       const { created, canceled, compactRevision, cancelReason, events, header } = WatchResponse.decode(bytes);
       if (canceled && compactRevision > 0n) return compactRevision;
       if (canceled) throw new ServerError(Status.PERMISSION_DENIED, cancelReason);
-      if (events.length > 0) yield changesText(events);
+      if (bytes === filler) yield "";
+      else if (events.length > 0) yield changesText(events);
       // Send an SSE comment, which flushes the headers and tells the client that the watch is established.
       else if (created) yield ": following\n\n";
       else yield `: alive\n${idText(header?.revision ?? 0n)}\n`;

@@ -42,6 +42,8 @@ export class WatchSender {
   /** The message that is being sent. */
   #sending: WatchMessage | undefined;
   #sendStartMs = 0;
+  /** The response that an in-process caller has taken. */
+  #taken: EncodedMessage | undefined;
 
   /** @param wake Called when {@link next} may have a response again. */
   constructor(
@@ -62,6 +64,14 @@ export class WatchSender {
 
   /** Returns the next response, if any may be sent now. Call it only after the previous one has left the send buffer. */
   next(): EncodedMessage | undefined {
+    // The generators between this stream and an in-process caller keep their last value while they wait for the next.
+    if (this.#taken !== undefined) this.#taken.chunks = [];
+    const response = this.#next();
+    if (!this.#canShare) this.#taken = response;
+    return response;
+  }
+
+  #next(): EncodedMessage | undefined {
     const fragment = this.#fragments[0];
     if (fragment !== undefined) {
       if (this.#mustWait(sizeBytesOf(fragment.events), true)) return undefined;
@@ -84,7 +94,7 @@ export class WatchSender {
     if (!message.allowsFragments || message.bytes < fragmentBytes) return this.#encode(message);
     this.#stream.retain(message);
     this.#fragments = fragmentsOf(message.events, fragmentBytes).map((events) => ({ message, events }));
-    return this.next();
+    return this.#next();
   }
 
   onSent(): void {

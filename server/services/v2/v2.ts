@@ -164,12 +164,13 @@ class KeysHandler {
     }
   }
 
-  async *#bodyOf(events: AsyncIterable<NodeEvent>, isStream: boolean): AsyncGenerator<string> {
+  async *#bodyOf(events: AsyncIterable<NodeEvent | undefined>, isStream: boolean): AsyncGenerator<string> {
     this.#waits++;
     let sentEvents = 0;
     try {
       for await (const event of events) {
-        yield toJson(event);
+        yield event === undefined ? "" : toJson(event);
+        if (event === undefined) continue;
         if (!isStream) return;
         if (++sentEvents % eventsPerTurn === 0) await nextTurn(this.#options.clock);
       }
@@ -324,14 +325,15 @@ interface Changed {
 
 /**
  * Yields the events from `fromRevision` on. The store does not record the v2 action, so every put is reported as `set`,
- * and a deletion as `expire` if the node's lease no longer exists.
+ * and a deletion as `expire` if the node's lease no longer exists. Yields undefined for a response without events, such
+ * as the `filler` of {@link LocalCalls}.
  */
 async function* eventsOf(
   store: LocalStore,
   { path, ranges, fromRevision }: Wait,
   caller: LocalCaller,
   clock: Clock,
-): AsyncGenerator<NodeEvent, void, undefined> {
+): AsyncGenerator<NodeEvent | undefined, void, undefined> {
   const creations = ranges.map((keys) => ({ ...keys, startRevision: fromRevision, prevKv: true }));
   for await (const { events, canceled, cancelReason, compactRevision } of store.watch(creations, caller)) {
     if (canceled && compactRevision > 0n) throw new V2Error(401, `the requested history has been cleared`);
@@ -345,11 +347,15 @@ async function* eventsOf(
       return isSibling || isHiddenBelow(path, change.path) ? [] : [change];
     });
     // A cache for the whole stream would grow without limit, and would miss that a lease has expired.
-    const times = new NodeTimes(store, caller, clock);
-    const sideEffects = sideEffectsOf(changes);
-    for (const change of mergeReplacements(changes.filter((one) => !sideEffects.has(one)))) {
-      yield await toEvent(change, times);
-    }
+    yield* toEvents(changes, new NodeTimes(store, caller, clock));
+    if (events.length === 0) yield undefined;
+  }
+}
+
+async function* toEvents(changes: readonly Changed[], times: NodeTimes): AsyncGenerator<NodeEvent, void, undefined> {
+  const sideEffects = sideEffectsOf(changes);
+  for (const change of mergeReplacements(changes.filter((one) => !sideEffects.has(one)))) {
+    yield await toEvent(change, times);
   }
 }
 

@@ -3,7 +3,7 @@
 
 export class EncodedMessage {
   /** The message is the concatenation of these chunks. They must not be modified. */
-  readonly chunks: readonly Uint8Array[];
+  chunks: readonly Uint8Array[];
   readonly sizeBytes: number;
   /**
    * Whether the handler accounts for the chunks' memory until it is asked for its next message. The message is then not

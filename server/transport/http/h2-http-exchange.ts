@@ -97,7 +97,7 @@ export class H2HttpExchange implements StreamOwner {
     this.#sendHead(response, undefined);
     for await (const chunk of body) {
       if (this.#isFinished) return;
-      if (chunk instanceof ChunkStart) continue;
+      if (chunk instanceof ChunkStart || chunk.length === 0) continue;
       this.#send(typeof chunk === "string" ? Buffer.from(chunk) : chunk);
       if (this.#stream.waitingBytes > 0) {
         await new Promise<void>((resolve) => {

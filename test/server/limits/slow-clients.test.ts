@@ -190,7 +190,7 @@ test("slow readers of large responses do not stop other clients", linuxOnly, asy
   });
 });
 
-test("HTTP streams that are not read are charged, and aborted when others need the memory", async (t) => {
+test("HTTP streams hold only messages that are charged, and give them up when others need the memory", async (t) => {
   const scene = await Scene.start(t);
   const valueBytes = 1_200_000;
   const basic = { authorization: `Basic ${btoa(`${credentials.username}:${credentials.password}`)}` };
@@ -206,13 +206,27 @@ test("HTTP streams that are not read are charged, and aborted when others need t
   ];
   const watchers = (): Promise<number> => scene.metric("etcd_debugging_mvcc_watcher_total");
   for (const { path, copies, json } of streams) {
-    await t.test(path, async () => {
+    const login = json === undefined ? { ...basic, ":method": "GET" } : { authorization: scene.token };
+    const headers = { ...login, "content-type": "application/json" };
+    await t.test(`${path} keeps no message that was read`, async () => {
+      using raw = scene.connect();
+      for (let count = 0; count < 300; count++) {
+        let missingBytes = valueBytes;
+        const stream = raw.open(path, headers).end(json);
+        await new Promise<void>((resolve, reject) => {
+          stream.on("data", ({ length }: Buffer) => (missingBytes -= length) <= 0 && resolve()).on("close", reject);
+        });
+      }
+      const names = ["nodejs_heap_size_used_bytes", "nodejs_external_memory_bytes"];
+      const [heapBytes, externalBytes] = await Promise.all(names.map((name) => scene.metric(name)));
+      assert(heapBytes! + externalBytes! < 300 * valueBytes, `the member holds ${heapBytes} + ${externalBytes} bytes`);
+    });
+    await t.test(`${path} is aborted`, async () => {
       await waitFor("no watcher is left", async () => (await watchers()) === 0);
-      const headers = json === undefined ? { ...basic, ":method": "GET" } : { authorization: scene.token };
       const connections: RawGrpc[] = [];
       const stall = async (): Promise<ClientHttp2Stream> => {
         connections.push(scene.connect());
-        const stream = connections.at(-1)!.open(path, { ...headers, "content-type": "application/json" });
+        const stream = connections.at(-1)!.open(path, headers);
         const [response] = await once(stream.end(json), "response");
         assert.equal(response[":status"], 200);
         return stream;
