@@ -92,7 +92,7 @@ async function handleStream(calls: LocalCalls, call: Call): Promise<HttpResponse
   try {
     // Wait for the first response, so that an early failure can still set the HTTP status.
     const response = await responses.next();
-    return { status: 200, headers, body: toLines(response, responses, call) };
+    return { status: 200, headers, body: toLines([response], responses, call) };
   } catch (error) {
     body.release();
     const status = clientStatusOf(error, caller.signal);
@@ -111,14 +111,15 @@ async function* remaining(first: Uint8Array | undefined, body: JsonRequest): Asy
   }
 }
 
+/** @param first Is emptied, so that the stream does not keep its first message. */
 async function* toLines(
-  first: IteratorResult<Uint8Array, void>,
+  first: IteratorResult<Uint8Array, void>[],
   responses: AsyncGenerator<Uint8Array, void>,
   { body, caller, encoding }: Call,
 ): AsyncGenerator<string | ChunkStart> {
   let isWithinLine = false;
   try {
-    for (let response = first; response.done !== true; response = await responses.next()) {
+    for (let response = first.pop()!; response.done !== true; response = await responses.next()) {
       isWithinLine = true;
       yield* response.value === filler ? [] : toLine(response.value, encoding);
       isWithinLine = false;

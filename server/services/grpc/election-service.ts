@@ -94,7 +94,7 @@ async function* observe(
   try {
     for (;;) {
       const { header, kv } = await findLeader(store, queue, caller);
-      if (kv !== undefined) yield { header, kv };
+      if (kv !== undefined) yield* announce(header, kv);
       // If there is no leader, watch the whole queue for the first candidate.
       const watched = kv === undefined ? queue : { key: kv.key };
       yield* follow(store, { ...watched, startRevision: header.revision + 1n }, caller);
@@ -102,6 +102,13 @@ async function* observe(
   } catch (error) {
     throw toConcurrencyError(error);
   }
+}
+
+/** Yields a leader, and then detaches it from its message, because suspended generators keep their last value. */
+function* announce(header: ResponseHeader | undefined, kv: KeyValue): Generator<LeaderResponse> {
+  yield { header, kv };
+  kv.key = new Uint8Array(kv.key);
+  kv.value = new Uint8Array();
 }
 
 /**
@@ -112,12 +119,12 @@ async function* follow(
   watched: { readonly key: Uint8Array; readonly rangeEnd?: Uint8Array; readonly startRevision: bigint },
   caller: LocalCaller,
 ): AsyncIterable<LeaderResponse> {
-  for await (const response of store.watch([watched], caller)) {
+  for await (const response of store.watch([watched], { ...caller, heldCopies: 0 })) {
     if (response.compactRevision > 0n) return;
     if (response.canceled) throw new ServerError(Status.UNKNOWN, response.cancelReason);
     for (const { type, kv } of response.events) {
       if (type === Event_EventType.DELETE || watched.rangeEnd !== undefined) return;
-      yield { header: response.header, kv };
+      yield* announce(response.header, kv!);
     }
   }
   throw new ServerError(Status.UNAVAILABLE, "lost watcher waiting for the leader");

@@ -2,7 +2,7 @@
 // many calls, such as one watch event to many watchers.
 
 export class EncodedMessage {
-  /** The message is the concatenation of these chunks. They must not be modified. */
+  /** The message is the concatenation of these chunks. They must not be modified. Their sole owner may drop them after use. */
   chunks: readonly Uint8Array[];
   readonly sizeBytes: number;
   /**

@@ -205,22 +205,12 @@ test("HTTP streams hold only messages that are charged, and give them up when ot
     { path: "/v2/keys/large?wait=true&stream=true&waitIndex=1", copies: 5 },
   ];
   const watchers = (): Promise<number> => scene.metric("etcd_debugging_mvcc_watcher_total");
+  const headersOf = (json: string | undefined) => ({
+    ...(json === undefined ? { ...basic, ":method": "GET" } : { authorization: scene.token }),
+    "content-type": "application/json",
+  });
   for (const { path, copies, json } of streams) {
-    const login = json === undefined ? { ...basic, ":method": "GET" } : { authorization: scene.token };
-    const headers = { ...login, "content-type": "application/json" };
-    await t.test(`${path} keeps no message that was read`, async () => {
-      using raw = scene.connect();
-      for (let count = 0; count < 300; count++) {
-        let missingBytes = valueBytes;
-        const stream = raw.open(path, headers).end(json);
-        await new Promise<void>((resolve, reject) => {
-          stream.on("data", ({ length }: Buffer) => (missingBytes -= length) <= 0 && resolve()).on("close", reject);
-        });
-      }
-      const names = ["nodejs_heap_size_used_bytes", "nodejs_external_memory_bytes"];
-      const [heapBytes, externalBytes] = await Promise.all(names.map((name) => scene.metric(name)));
-      assert(heapBytes! + externalBytes! < 300 * valueBytes, `the member holds ${heapBytes} + ${externalBytes} bytes`);
-    });
+    const headers = headersOf(json);
     await t.test(`${path} is aborted`, async () => {
       await waitFor("no watcher is left", async () => (await watchers()) === 0);
       const connections: RawGrpc[] = [];
@@ -239,6 +229,24 @@ test("HTTP streams hold only messages that are charged, and give them up when ot
       } finally {
         for (const { session } of connections) session.destroy();
       }
+    });
+  }
+
+  const observe = { path: "/v3/election/observe", json: JSON.stringify({ name: btoa("election") }) };
+  for (const { path, json } of [...streams, observe]) {
+    await t.test(`${path} keeps no message that was read`, async () => {
+      if (path === observe.path) await scene.put("election/leader", valueBytes);
+      using raw = scene.connect();
+      for (let count = 0; count < 300; count++) {
+        let missingBytes = valueBytes;
+        const stream = raw.open(path, headersOf(json)).end(json);
+        await new Promise<void>((resolve, reject) => {
+          stream.on("data", ({ length }: Buffer) => (missingBytes -= length) <= 0 && resolve()).on("close", reject);
+        });
+      }
+      const names = ["nodejs_heap_size_used_bytes", "nodejs_external_memory_bytes"];
+      const [heapBytes, externalBytes] = await Promise.all(names.map((name) => scene.metric(name)));
+      assert(heapBytes! + externalBytes! < 300 * valueBytes, `the member holds ${heapBytes} + ${externalBytes} bytes`);
     });
   }
 });
