@@ -93,6 +93,8 @@ const phrases: readonly (readonly [RegExp, Action?])[] = [
   [/start (an|the most recent) intact member with --force-new-cluster/, "force an intact member"],
   [/follow "Losing the quorum" in docs\/operations\/recovery\.md/i, "follow the runbook"],
   [/(move the data directory aside, and )?restore a (backup|snapshot)/i, "restore"],
+  // The operator has waited for the cluster to settle before reading the advice.
+  [/, and wait a few minutes:/],
   // Introductions, and orders that need something that no case has.
   [/replace (the member|this member|this one):/],
   [/Put the file back|Restore that directory|use the data of a current member/i],
