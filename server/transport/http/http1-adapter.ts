@@ -177,8 +177,9 @@ export class Http1Adapter {
       else if (this.#isDraining && connection.exchanges.size === 0) socket.end();
     });
     const result = await respond(handler, toRequest(exchange, socket, connection.info), onError);
-    // Node.js delivers the last body chunk before it marks the message as complete.
-    if (!message.complete) await nextTurn(clock);
+    // Node.js delivers the last body chunk before it marks the message as complete. A busy turn can poll a socket many times,
+    // so a second response waits too: a client that does not pipeline must not reach `maxRequestsPerTurn`.
+    if (!message.complete || connection.turnRequests > 1) await nextTurn(clock);
     try {
       if (response.destroyed || response.headersSent) await discardResponse(result);
       else await this.#send(connection, exchange, result);

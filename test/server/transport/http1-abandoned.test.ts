@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { subscribe, unsubscribe } from "node:diagnostics_channel";
 import { once } from "node:events";
-import { type AddressInfo, connect, createServer } from "node:net";
+import { type AddressInfo, connect, createServer, type Socket } from "node:net";
 import { type TestContext, test } from "node:test";
 import { Http1Adapter } from "../../../server/transport/http/http1-adapter.ts";
 import { defaultLimits } from "../../../server/transport/limits.ts";
@@ -43,7 +43,7 @@ async function pipelineTwo(t: TestContext, isCrowded: boolean) {
   const client = connect((server.address() as AddressInfo).port, "127.0.0.1").on("error", () => undefined);
   t.after(() => client.destroy());
   client.write("GET /first HTTP/1.1\r\nHost: a\r\n\r\nGET /second HTTP/1.1\r\nHost: a\r\n\r\n");
-  await waitFor("both responses are streaming", () => streaming.size === 2);
+  await waitFor("both responses are streaming", () => clock.settle().then(() => streaming.size === 2));
   const ended = () => waitFor("both end", () => streaming.size === 0 && signals.every(({ aborted }) => aborted));
   return { client, clock, ended };
 }
@@ -83,3 +83,36 @@ for (const [name, request] of Object.entries({
     await ended();
   });
 }
+
+// While more than 1,024 sockets are ready, libuv polls up to 48 times in one turn of the event loop.
+test("a client that waits for each response keeps its connection, however long a turn takes", async (t) => {
+  const clock = new VirtualClock();
+  let handled = 0;
+  const adapter = new Http1Adapter({
+    handler: () => ({ status: 200, body: String(++handled) }),
+    limits: defaultLimits,
+    isCongested: () => false,
+    clock,
+    onError: (error) => assert.fail(error as Error),
+  });
+  const server = createServer().listen(0, "127.0.0.1");
+  t.after(() => {
+    adapter.close();
+    server.close();
+  });
+  await once(server, "listening");
+  const client = connect((server.address() as AddressInfo).port, "127.0.0.1").on("error", () => undefined);
+  t.after(() => client.destroy());
+  const [socket] = (await once(server, "connection")) as [Socket];
+  client.resume();
+  adapter.accept(socket, { peer: "test", isTls: false, clientCertificate: undefined });
+  for (let sent = 1; sent <= 48; sent++) {
+    const { bytesWritten } = socket;
+    client.write("GET / HTTP/1.1\r\nHost: a\r\n\r\n");
+    await waitFor("the request is read", () => handled === sent || socket.destroyed);
+    assert(!socket.destroyed, `request ${sent} closed the connection`);
+    // The turn ends only when the client has to wait for that.
+    if (socket.bytesWritten === bytesWritten) await clock.settle();
+    await waitFor("the response has arrived", () => client.bytesRead === socket.bytesWritten);
+  }
+});
