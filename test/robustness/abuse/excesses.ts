@@ -66,6 +66,17 @@ export const excesses: readonly Excess[] = [
       return responses(stream, 20_000);
     },
   },
+  {
+    name: "watches with repeated filters",
+    async start(raw) {
+      const create = frame(field(1, field(1, "idle"), field(5, Buffer.alloc(500_000))));
+      for (let count = 0; count < 50; count++) {
+        const stream = raw.open(watchPath);
+        stream.write(create);
+        await responses(stream, 1);
+      }
+    },
+  },
   // The key's two enclosing fields take 8 bytes.
   { name: "a watch request of the maximum size", start: (raw) => watch(raw, 1, () => "k".repeat(maxMessageBytes - 8)) },
   { name: "a header that is not valid gRPC metadata", start: (raw) => watch(raw, 1, () => "idle", { "a!b": "c" }) },

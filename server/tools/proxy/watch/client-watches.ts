@@ -62,6 +62,7 @@ const maxRangeBytes = 256 * 1024;
 const watchOverheadBytes = 1024;
 const tooManyRequests = "etcdserver: too many requests";
 const knownFilters = [WatchCreateRequest_FilterType.NOPUT, WatchCreateRequest_FilterType.NODELETE];
+const knownFiltersOf = (filters: WatchSpec["filters"]) => knownFilters.filter((filter) => filters.includes(filter));
 const everyWatch = -1n;
 const unavailable = 14;
 const staleToken = /etcdserver: (invalid auth token|revision of auth store is old)$/;
@@ -206,11 +207,12 @@ export class ClientWatches {
   }
 
   #createWatch({ key, rangeEnd, filters, prevKv, ...request }: WatchCreateRequest): ClientWatch {
-    // Copies, because the decoded fields retain the whole message, and filters may be repeated.
+    // Copies, because the decoded fields retain the whole message, and filters may be repeated. No closure may refer to
+    // the originals: the closures of a function share what any of them captures.
     const spec = {
       key: new Uint8Array(key),
       rangeEnd: new Uint8Array(rangeEnd),
-      filters: knownFilters.filter((filter) => filters.includes(filter)),
+      filters: knownFiltersOf(filters),
       prevKv,
     };
     return new ClientWatch(this.#options.toMember(spec), request, {
