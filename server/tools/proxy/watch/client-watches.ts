@@ -325,8 +325,10 @@ export class ClientWatches {
         const reached = [...revisions.values()];
         if (sequence <= this.#progressResponses || reached.includes(undefined)) return;
         const least = Math.min(...(reached as number[]));
-        // The upstream responses do not cover watches that were created or moved since the request.
-        const isThere = ({ next, broadcast }: ClientWatch): boolean => broadcasts.has(broadcast) && next <= least + 1;
+        // The upstream responses do not cover watches that were created or moved since the request. One that precedes a
+        // broadcast's confirmation belongs to an earlier request on the same stream.
+        const isThere = ({ next, broadcast }: ClientWatch): boolean =>
+          broadcasts.has(broadcast) && broadcast!.isCreated && next <= least + 1;
         if (![...this.#watches.values()].every(isThere)) return;
         this.#progressResponses = sequence;
         this.#send(messageOf({ header: this.#header(least), watchId: everyWatch }));

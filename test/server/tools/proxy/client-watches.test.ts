@@ -67,3 +67,40 @@ test("coalesced watches are limited, and each way to end one releases its memory
   responseStream.end();
   assert.equal(budget.usedBytes, 0);
 });
+
+test("a progress response does not cover a watch that the member has yet to confirm on that stream", async () => {
+  const clock = new VirtualClock();
+  const callbacks: ((revision: number) => void)[] = [];
+  const stream = { requestProgress: (callback: (revision: number) => void) => callbacks.push(callback) };
+  // The state of a watch that was detached, and has just asked for a replay.
+  const broadcast = { stream, isCreated: false, leave() {} };
+  const attach = (watch: Receiver): void => {
+    watch.broadcast = broadcast as never;
+    watch.onCreated();
+  };
+  async function* requests(): AsyncGenerator<WatchRequest> {
+    yield WatchRequest.fromPartial({ requestUnion: { $case: "createRequest", value: { startRevision: 2n } } });
+    for (let count = 0; count < 2; count++) yield { requestUnion: { $case: "progressRequest", value: {} } };
+  }
+  const { responseStream } = new ClientWatches(requests(), {
+    coalescer: { attach } as never,
+    createCoalescer: () => assert.fail("no watch is rejected"),
+    budget: new MemoryBudget(4096),
+    upstream: { revision: 1, header: { clusterId: 1n, memberId: 1n, revision: 1n, raftTerm: 1n } } as never,
+    context: { signal: new AbortController().signal } as never,
+    clock,
+    toMember: (spec) => spec,
+    queuePool: new MemoryBudget(1024),
+    onEnd() {},
+  });
+  await clock.settle();
+  // This responds to a request that another client made before the replay was requested.
+  callbacks[0]!(10);
+  broadcast.isCreated = true;
+  await clock.advance(1000);
+  callbacks[1]!(20);
+  responseStream.finish();
+  const revisions: (bigint | undefined)[] = [];
+  for await (const message of responseStream) revisions.push(WatchResponse.decode(message.toBytes()).header?.revision);
+  assert.deepEqual(revisions, [1n, 20n]);
+});
