@@ -38,10 +38,11 @@ export async function rejoinIfMoved(context: MemberContext, options: MoveOptions
   void core.hasLeader.then(() => over.abort());
   parts.add(() => over.abort());
   const send = newMemberSender(context, dirs.dir, options.tls);
+  const markers = { disk: env.disk, dir: dirs.dir, rejoinFile: rejoinFileOf(env, config) };
   let logged: string | undefined;
   while (!over.signal.aborted) {
     // Otherwise doctor would advise registering a copy's address whenever its original is down.
-    core.transport.declareCopy(hasCopyMarker({ disk: env.disk, dir: dirs.dir, rejoinFile: rejoinFileOf(env, config) }));
+    if (hasMoved(context, options)) core.transport.declareCopy(hasCopyMarker(markers));
     await sleep(env.clock, intervalMs, over.signal);
     if (over.signal.aborted || !hasMoved(context, options)) continue;
     // If its registered URLs still work, the leader probes this very process, which must not pass for its original.
