@@ -26,6 +26,8 @@ export interface MemberHealthOptions {
   readonly electionTimeoutMs: number;
   /** Whether committed entries wait because the store's flush is too far behind. */
   readonly isApplyPaused: () => boolean;
+  /** Whether this member keeps running with a corrupt store. It should not lead, because it cannot send a snapshot. */
+  readonly isCorrupt: () => boolean;
   /** @throws ReplicaError */
   readonly transferLeadership: (to: bigint) => Promise<void>;
   readonly onFailed: (error: unknown) => void;
@@ -156,7 +158,7 @@ export class MemberHealth {
   }
 
   #check(): void {
-    const { clock, node, machine, isApplyPaused } = this.#options;
+    const { clock, node, machine, isApplyPaused, isCorrupt } = this.#options;
     if (this.#isClosed) return;
     this.#timer = clock.setTimer(checkIntervalMs, () => this.#check());
     const status = node.status();
@@ -164,7 +166,7 @@ export class MemberHealth {
     this.diskSpace.check();
     this.#setStall(this.#detector.check({ ...status, applied: machine.appliedIndex, isApplyPaused: isApplyPaused() }));
     const { isFull } = this.diskSpace;
-    if (this.#isLeader && (isFull || this.#stall !== undefined))
+    if (this.#isLeader && (isFull || this.#stall !== undefined || isCorrupt()))
       this.#run("transfer", () => this.#transferLeadership(status));
     if (status.leader !== undefined && (isFull || this.#spaceAlarm.mayBeRaised))
       this.#run("alarm", () => this.#updateAlarm(status));
@@ -201,13 +203,13 @@ export class MemberHealth {
   }
 
   async #transferLeadership(status: Status): Promise<void> {
-    const { logger, node, transferLeadership } = this.#options;
+    const { logger, node, isCorrupt, transferLeadership } = this.#options;
     const peers = await this.#probeVoters(status);
     const { role, progress } = node.status();
     if (this.#isClosed || role !== "leader") return;
-    const own = { isFull: this.diskSpace.isFull, isStalled: this.#stall !== undefined };
+    const own = { isFull: this.diskSpace.isFull, isStalled: this.#stall !== undefined || isCorrupt() };
     // A member that cannot write its WAL cannot vote. If its vote is needed, a transfer leaves the cluster without a leader.
-    const canVote = !own.isFull && this.#stall === "apply";
+    const canVote = !own.isFull && this.#stall !== "wal";
     if (!canVote && !isQuorum(peers, status)) return;
     const matchOf = (peer: Peer): number => progress.find(({ id }) => id === peer.id)?.match ?? 0;
     const wasTried = (peer: Peer): number => Number(peer.id === this.#lastTransferee);
@@ -216,7 +218,7 @@ export class MemberHealth {
       .sort((a, b) => wasTried(a) - wasTried(b) || severityOf(a) - severityOf(b) || matchOf(b) - matchOf(a));
     if (target === undefined) return;
     logger.log("warn", "transferring leadership to a healthier member", {
-      reason: this.stall ?? this.diskProblem ?? "",
+      reason: this.stall ?? this.diskProblem ?? "the store is corrupt",
       transferee: target.id.toString(16),
     });
     this.#lastTransferee = target.id;

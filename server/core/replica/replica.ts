@@ -198,6 +198,7 @@ export class Replica {
       metrics,
       electionTimeoutMs: config.electionTimeoutMs,
       isApplyPaused: () => this.#flusher.isOverfull && this.#applyLoop.backlog > 0,
+      isCorrupt: () => this.maintenance.corruption.isNeeded,
       transferLeadership: (to) => this.leaderTransfer.moveTo(to),
       onFailed: (error) => this.fail(error),
     });

@@ -71,6 +71,11 @@ export class CorruptionHandler {
     return this.#state !== "intact";
   }
 
+  /** Whether this member is corrupt, and keeps running because the others have no quorum without it. */
+  get isNeeded(): boolean {
+    return this.#state === "needed";
+  }
+
   /** Waits while this member is about to stop. Resolves with whether it keeps running. */
   async keepsRunning(): Promise<boolean> {
     const { clock, signal } = this.#options;

@@ -22,6 +22,9 @@ const alarmedIds = (world: World): bigint[] =>
     .replica.machine.alarms.list()
     .map(({ memberId }) => memberId);
 
+/** Excludes the empty entry of each term, because a corrupt leader transfers leadership. */
+const commandCountOf = ({ replica }: WorldMember): number => replica.machine.appliedIndex - replica.roleState.term;
+
 async function cluster(size: number, autoDisarm = true): Promise<World> {
   const world = await World.start(size, { maintenanceIntervals, autoDisarm });
   for (const member of world.members) {
@@ -107,9 +110,9 @@ for (const size of [1, 2, 3, 5]) {
         await world.value(leaderOf(world).replica.maintenance.checks.examine());
         await raise(world, 0n, ...all);
         const end = fault((role === "last" && world.followers.at(-1)) || leaderOf(world));
-        const { appliedIndex } = leaderOf(world).replica.machine;
+        const commandCount = commandCountOf(leaderOf(world));
         await world.clock.advance(patientMs);
-        assert.equal(leaderOf(world).replica.machine.appliedIndex, appliedIndex, "an alarm has changed");
+        assert.equal(commandCountOf(leaderOf(world)), commandCount, "an alarm has changed");
         end();
         await assertWritesResume(world);
       });

@@ -194,6 +194,19 @@ test("a corrupt member serves while the others need it, and stops when they no l
   await world.close();
 });
 
+// It cannot send a snapshot, so the member that the others lack could not be replaced.
+test("a corrupt leader that the others need transfers leadership to an intact voter, and keeps running", async () => {
+  const { world, leader, follower } = await cluster({ ...withoutKeyHashes, scrubPeriodMs: 1000 });
+  await world.value((world.followers[1] as WorldMember).close());
+  damage(leader);
+  await world.until(() => world.leader === follower && alarmsOf(follower).length > 0);
+  const { term } = follower.replica.roleState;
+  await world.clock.advance(10_000);
+  assert.equal(follower.replica.roleState.term, term);
+  assert.deepEqual(leader.failures, []);
+  await world.close();
+});
+
 test("of two members that find corruption at the same time, at most one stops", async () => {
   for (const pair of [
     [0, 1],
