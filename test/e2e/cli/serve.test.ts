@@ -173,10 +173,12 @@ test("SIGTERM and SIGINT shut down gracefully and are re-raised", async (t) => {
     const ended = await member.ended;
     t.diagnostic(`${signal}: exited after ${Math.round(performance.now() - startMs)} ms`);
     assert.deepEqual([ended.status, ended.signal], [null, signal]);
+    // If the last flush is also the first, it starts the store's writer thread.
     assert.deepEqual(
       linesOf(ended.stderr)
-        .slice(-2)
-        .map(({ msg }) => msg),
+        .map(({ msg }) => String(msg))
+        .filter((msg) => !msg.startsWith("opening the LMDB environment"))
+        .slice(-2),
       ["received signal, stopping", "stopped"],
     );
   }
