@@ -32,6 +32,9 @@ const proxyHeaders = ["forwarded", "via", "x-forwarded-for", "x-forwarded-proto"
 /** Whether a request has the headers that HTTP proxies add. */
 export const isProxied = (metadata: RequestMetadata): boolean => proxyHeaders.some((name) => metadata.has(name));
 
+/** Whether the client has asked for its call to fail while the member has no leader. */
+export const wantsLeader = ({ metadata }: CallContext): boolean => metadata.get("hasleader") === "true";
+
 /** The context of any call, remote or in-process. Handlers write to it, so they must get it and not a derived object. */
 export interface CallContext {
   readonly metadata: RequestMetadata;

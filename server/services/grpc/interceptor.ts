@@ -7,8 +7,13 @@ import { AbortError, isAbortError } from "../../lib/abort.ts";
 import type { Clock, Timer } from "../../lib/clock.ts";
 import type { Logger } from "../../lib/logger.ts";
 import { repeat } from "../../lib/sleep.ts";
-import type { CallContext } from "../../transport/call-context.ts";
-import { isTransportContext, respondsLater, type TransportCallContext } from "../../transport/call-context.ts";
+import {
+  type CallContext,
+  isTransportContext,
+  respondsLater,
+  type TransportCallContext,
+  wantsLeader,
+} from "../../transport/call-context.ts";
 import { type MessageSink, type PushSource, pushTo } from "../../transport/grpc/push-source.ts";
 import type { Access } from "../auth/access.ts";
 import { accessRuleOf } from "../auth/access-table.ts";
@@ -296,8 +301,4 @@ async function* streamOnce<Response>(source: Promise<AsyncIterable<Response>>): 
 // biome-ignore lint/correctness/useYield: the stream only throws
 async function* failedStream(error: unknown): AsyncIterable<never> {
   throw error;
-}
-
-function wantsLeader(context: CallContext): boolean {
-  return context.metadata.get("hasleader") === "true";
 }

@@ -3,13 +3,14 @@ import assert from "node:assert/strict";
 import { existsSync, mkdirSync, mkdtempSync, renameSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { basename, join } from "node:path";
-import { type Client, type ClientOptions, clientOptionsFromEnv, connect, QuorateError } from "../../../sdk/index.ts";
+import { type Client, type ClientOptions, clientOptionsFromEnv, connect } from "../../../sdk/index.ts";
 import { cleanEnvironment, longTimeouts } from "../../e2e/cli/run-program.ts";
 import { freeUrls, type MemberUrls, memberFlags } from "../../support/members.ts";
 import { quorateProgram } from "../../support/paths.ts";
 import { launchNode, mustRun, type RunResult, run, type TestProcess } from "../../support/process.ts";
 import { joinFlagsOf } from "../../support/secure-cluster.ts";
 import { readyText } from "../../support/server-under-test.ts";
+import { succeeds } from "../../support/succeeds.ts";
 import { waitFor } from "../../support/wait.ts";
 import { lastAdviceIn } from "./reading.ts";
 
@@ -32,11 +33,6 @@ export const copyTree = (from: string, to: string): Promise<RunResult> =>
   mustRun("cp", ["-a", "--sparse=always", from, to]);
 
 /** Resolves to false if the cluster fails the call. */
-export const succeeds = (call: Promise<unknown>): Promise<boolean> =>
-  call.then(
-    () => true,
-    (error: unknown) => (error instanceof QuorateError ? false : Promise.reject(error)),
-  );
 
 export class Machine {
   readonly name: string;

@@ -15,8 +15,9 @@ import {
 import { join } from "node:path";
 import { joinFlagsOf } from "../../support/secure-cluster.ts";
 import { readyText } from "../../support/server-under-test.ts";
+import { succeeds } from "../../support/succeeds.ts";
 import { waitFor } from "../../support/wait.ts";
-import { type Cluster, copyTree, type Machine, oldKeys, patienceMs, succeeds, valueOfKey } from "./cluster.ts";
+import { type Cluster, copyTree, type Machine, oldKeys, patienceMs, valueOfKey } from "./cluster.ts";
 import { type Action, type Remedy, remediesIn, type Situation } from "./reading.ts";
 import { type Advice, followAlert, followLostQuorum, followRestore } from "./runbooks.ts";
 import { createForceFile, othersOf, startDamaged } from "./states.ts";

@@ -10,8 +10,9 @@ import { systemClock } from "../../../server/lib/system/system-clock.ts";
 import { systemDisk } from "../../../server/lib/system/system-disk.ts";
 import { joinFlagsOf } from "../../support/secure-cluster.ts";
 import { readyText } from "../../support/server-under-test.ts";
+import { succeeds } from "../../support/succeeds.ts";
 import { waitFor } from "../../support/wait.ts";
-import { type Cluster, copyTree, type Machine, oldKeys, patienceMs, succeeds, valueOfKey } from "./cluster.ts";
+import { type Cluster, copyTree, type Machine, oldKeys, patienceMs, valueOfKey } from "./cluster.ts";
 
 const storeOf = ({ memberDir }: Machine): string => join(currentGeneration(join(memberDir, "store")), "data.mdb");
 const walOf = ({ walDir, memberDir }: Machine): string => walDir ?? join(memberDir, "log");

@@ -11,7 +11,7 @@ import type { Clock } from "../../../lib/clock.ts";
 import { readInt64Field, WireReader } from "../../../lib/wire/wire-reader.ts";
 import { RequestStream } from "../../../services/grpc/request-stream.ts";
 import { ResponseStream } from "../../../services/grpc/response-stream.ts";
-import type { CallContext } from "../../../transport/call-context.ts";
+import { type CallContext, wantsLeader } from "../../../transport/call-context.ts";
 import { EncodedMessage } from "../../../transport/grpc/encoded-message.ts";
 import type { ClientMemory } from "../grpc/client-memory.ts";
 import { credentialsKeyOf, credentialsOf, type Upstream } from "../grpc/upstream.ts";
@@ -247,9 +247,9 @@ export class KeepAliveService {
   }
 
   #groupFor(context: CallContext): SharedKeepAlives {
-    const wantsLeader = context.metadata.get("hasleader") === "true";
-    const metadata = { ...credentialsOf(context), ...(wantsLeader && { hasleader: "true" }) };
-    const groupKey = `${credentialsKeyOf(metadata)} ${wantsLeader}`;
+    const requiresLeader = wantsLeader(context);
+    const metadata = { ...credentialsOf(context), ...(requiresLeader && { hasleader: "true" }) };
+    const groupKey = `${credentialsKeyOf(metadata)} ${requiresLeader}`;
     const current = this.#current.get(groupKey);
     if (current !== undefined && !current.isSilent) return current;
     const release = this.#memory.reserveStream(context);

@@ -4,10 +4,11 @@ import { realpathSync, rmSync, writeFileSync } from "node:fs";
 import { constants, devNull } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
-import { connect, QuorateError } from "../../../../sdk/index.ts";
+import { connect } from "../../../../sdk/index.ts";
 import { planMembers } from "../../../support/members.ts";
 import { requires } from "../../../support/requirements.ts";
 import { createMember } from "../../../support/server-under-test.ts";
+import { succeeds } from "../../../support/succeeds.ts";
 import { tempDir } from "../../../support/temp-dir.ts";
 import { waitFor } from "../../../support/wait.ts";
 import { buildInjector } from "./sweep.ts";
@@ -15,12 +16,6 @@ import { buildInjector } from "./sweep.ts";
 const keys = Array.from({ length: 500 }, (_, index) => `key-${index}`);
 /** Stored in overflow pages, which are not cached. */
 const value = "v".repeat(5000);
-
-const succeeds = (call: Promise<unknown>): Promise<boolean> =>
-  call.then(
-    () => true,
-    (error: unknown) => (error instanceof QuorateError ? false : Promise.reject(error)),
-  );
 
 const failingReads = (dir: string, switchFile: string) => ({
   LD_PRELOAD: buildInjector(dir),
