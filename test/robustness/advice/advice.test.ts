@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
 import { isLongRun } from "../../support/iterations.ts";
 import { waitFor } from "../../support/wait.ts";
-import { Cluster, type Machine, patienceMs, type Shape } from "./cluster.ts";
+import { Cluster, type Machine, type Shape, timeoutMs } from "./cluster.ts";
 import { Operator, type Source } from "./operator.ts";
 import { followLostQuorum } from "./runbooks.ts";
 import {
@@ -36,9 +36,9 @@ async function chooseVictims(cluster: Cluster): Promise<[Machine, Machine]> {
   const leads = async (): Promise<boolean> =>
     (await last.metric("etcd_server_is_leader")) === 1 ||
     (await cluster.shell(`quorate move-leader ${ID}`)).status === 0;
-  await waitFor("the last member leads", leads, patienceMs, 200);
-  await waitFor("a write succeeds", () => cluster.write(), patienceMs, 100);
-  for (const machine of [first, second]) await waitFor("it has the write", () => machine.isHealthy(), patienceMs, 100);
+  await waitFor("the last member leads", leads, timeoutMs, 200);
+  await waitFor("a write succeeds", () => cluster.write(), timeoutMs, 100);
+  for (const machine of [first, second]) await waitFor("it has the write", () => machine.isHealthy(), timeoutMs, 100);
   return [first, second];
 }
 
@@ -54,7 +54,7 @@ const oneDamaged = (name: DamageName, source: Source, hasForceFile = false): Cas
     const { cluster } = operator;
     const [victim] = await chooseVictims(cluster);
     await damage(cluster, victim, name);
-    await waitFor("a write succeeds", () => cluster.write(), patienceMs, 100);
+    await waitFor("a write succeeds", () => cluster.write(), timeoutMs, 100);
     if (hasForceFile) createForceFile(victim);
     await startDamaged(cluster, victim, name);
     await recoverWithoutLoss(operator, source);

@@ -21,7 +21,7 @@ export interface Shape {
   readonly hasWalDir: boolean;
 }
 
-export const patienceMs = 90_000;
+export const timeoutMs = 90_000;
 const commonFlags = ["--heartbeat-interval=70", "--election-timeout=700", "--max-session-ttl=0", "--bcrypt-cost=4"];
 
 /** The keys that every copy of the data and the backup have. */
@@ -190,7 +190,7 @@ export class Cluster implements AsyncDisposable {
       }
     } else {
       founder.role = shape.kind === "init" ? ["init"] : [];
-      await founder.start().waitForOutput(shape.kind === "init" ? "recovery key" : readyText, patienceMs);
+      await founder.start().waitForOutput(shape.kind === "init" ? "recovery key" : readyText, timeoutMs);
       for (const machine of others) {
         machine.role = shape.kind === "init" ? joinFlagsOf(founder.output) : ["--join", founder.urls.peerUrl];
         machine.start();
@@ -224,7 +224,7 @@ export class Cluster implements AsyncDisposable {
     await this.#waitUntilComplete();
     this.#client = await this.connect();
     this.newKeys = [];
-    for (let count = 0; count < 5; count++) await waitFor("a write succeeds", () => this.write(), patienceMs, 100);
+    for (let count = 0; count < 5; count++) await waitFor("a write succeeds", () => this.write(), timeoutMs, 100);
     await this.#waitUntilApplied();
   }
 
@@ -279,7 +279,7 @@ export class Cluster implements AsyncDisposable {
       ...(isLoggedIn && { QUORATECTL_USER: "root:secret" }),
     };
     const script = `quorate() { "${process.execPath}" "${quorateProgram}" "$@"; }; ${line}`;
-    return run("sh", ["-c", script], { env, cwd: this.dir, timeoutMs: patienceMs });
+    return run("sh", ["-c", script], { env, cwd: this.dir, timeoutMs });
   }
 
   async must(line: string, machines = this.machines, isLoggedIn = this.hasPassword): Promise<string> {
@@ -292,12 +292,12 @@ export class Cluster implements AsyncDisposable {
     const isComplete = async (): Promise<boolean> =>
       (await this.healthyMachines()).length === this.shape.size &&
       (this.shape.size === 1 || this.machines.every((machine) => machine.has("rejoin.json")));
-    return waitFor("all members vote", isComplete, 2 * patienceMs, 200);
+    return waitFor("all members vote", isComplete, 2 * timeoutMs, 200);
   }
 
   /** A linearizable read waits until the member has applied all acknowledged writes. */
   async #waitUntilApplied(): Promise<void> {
-    for (const machine of this.machines) await waitFor("a read succeeds", () => machine.isHealthy(), patienceMs, 100);
+    for (const machine of this.machines) await waitFor("a read succeeds", () => machine.isHealthy(), timeoutMs, 100);
   }
 
   async [Symbol.asyncDispose](): Promise<void> {

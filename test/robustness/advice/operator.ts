@@ -17,7 +17,7 @@ import { joinFlagsOf } from "../../support/secure-cluster.ts";
 import { readyText } from "../../support/server-under-test.ts";
 import { succeeds } from "../../support/succeeds.ts";
 import { waitFor } from "../../support/wait.ts";
-import { type Cluster, copyTree, type Machine, oldKeys, patienceMs, valueOfKey } from "./cluster.ts";
+import { type Cluster, copyTree, type Machine, oldKeys, timeoutMs, valueOfKey } from "./cluster.ts";
 import { type Action, type Remedy, remediesIn, type Situation } from "./reading.ts";
 import { type Advice, followAlert, followLostQuorum, followRestore } from "./runbooks.ts";
 import { createForceFile, othersOf, startDamaged } from "./states.ts";
@@ -62,7 +62,7 @@ function fingerprintOf({ dirs, pkiDir }: Machine): Record<string, string> {
 
 export class Operator {
   readonly cluster: Cluster;
-  /** The members that have rejected `--force-new-cluster` for good. */
+  /** The members that have rejected `--force-new-cluster` permanently. */
   readonly rejected = new Set<Machine>();
   /** What the operator has done. */
   readonly steps: string[] = [];
@@ -113,7 +113,7 @@ export class Operator {
       quietPolls = (await Promise.all(cluster.machines.map(hasOpened))).includes(false) ? 0 : quietPolls + 1;
       return !hasQuorum && quietPolls > 12;
     };
-    await waitFor("the members have recovered or exited", isSettled, patienceMs, 250);
+    await waitFor("the members have recovered or exited", isSettled, timeoutMs, 250);
     return healthy.length === cluster.machines.length;
   }
 
@@ -185,7 +185,7 @@ export class Operator {
         return this.startStopped(subject ? [subject] : this.cluster.machines);
       case "wait": {
         const hasNews = (): boolean => machine.lastAdvice !== text || machine.output.includes(readyText);
-        return waitFor("the member has other advice", hasNews, patienceMs, 250);
+        return waitFor("the member has other advice", hasNews, timeoutMs, 250);
       }
       case "start as it is":
         await machine.stop();
@@ -203,7 +203,7 @@ export class Operator {
       case "replace":
         return this.replace(machine, sentence);
       case "finish the move":
-        await machine.start().waitForOutput('"msg":"waiting to join', patienceMs);
+        await machine.start().waitForOutput('"msg":"waiting to join', timeoutMs);
         return followLostQuorum(this, machine);
       case "move back":
       case "copy back":
@@ -250,7 +250,7 @@ export class Operator {
     Object.assign(machine, { isLost: false, hasLostEntries: false });
     machine.start();
     const hasJoined = (): boolean => machine.output.includes(readyText) || !machine.isRunning;
-    await waitFor("the replacement has joined", hasJoined, patienceMs);
+    await waitFor("the replacement has joined", hasJoined, timeoutMs);
     assert(machine.isRunning, `the replacement failed to start: ${machine.lastAdvice}`);
   }
 
@@ -273,7 +273,7 @@ export class Operator {
     const { closed } = machine.start(this.forcesWith === "flag" ? ["--force-new-cluster"] : []);
     const isWaiting = (): boolean => /"msg":"waiting (to|for a majority)/.test(machine.output);
     const isOver = (): boolean => !machine.isRunning || machine.output.includes(readyText) || isWaiting();
-    await waitFor("the forced member serves or exits", isOver, patienceMs / 2);
+    await waitFor("the forced member serves or exits", isOver, timeoutMs / 2);
     assert(!isWaiting(), "the forced member waits for other members");
     if (machine.isRunning) {
       await using client = await this.cluster.connect([machine]);
@@ -293,14 +293,14 @@ export class Operator {
   async verify(hasIntactCopy: boolean): Promise<void> {
     const { cluster } = this;
     const expected = [...oldKeys, ...(hasIntactCopy || !this.#mayHaveLostWrites ? cluster.newKeys : [])];
-    await waitFor("the application's write succeeds", () => cluster.write(), patienceMs, 100);
+    await waitFor("the application's write succeeds", () => cluster.write(), timeoutMs, 100);
     for (const machine of cluster.machines) {
       await using client = await cluster.connect([machine]);
       const values = new Map<string, string>();
       const read = async (): Promise<void> => {
         for await (const { key, value } of client.kv.scan({ prefix: "data/" })) values.set(key, value);
       };
-      await waitFor(`${machine.name} serves`, () => succeeds(read()), patienceMs, 100);
+      await waitFor(`${machine.name} serves`, () => succeeds(read()), timeoutMs, 100);
       const missing = [...expected, cluster.newKeys.at(-1)!].filter((key) => values.get(key) !== valueOfKey(key));
       assert(missing.length === 0, `${machine.name} lacks acknowledged writes: ${missing.join(", ")}`);
     }

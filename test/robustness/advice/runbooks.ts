@@ -4,7 +4,7 @@ import { existsSync, readFileSync, rmSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { quorateProgram } from "../../support/paths.ts";
 import { readyText } from "../../support/server-under-test.ts";
-import { type Cluster, type Machine, patienceMs } from "./cluster.ts";
+import { type Cluster, type Machine, timeoutMs } from "./cluster.ts";
 import { othersOf } from "./states.ts";
 
 export interface Advice {
@@ -151,7 +151,7 @@ export async function followRestore(operator: Operator): Promise<void> {
   const start = (): Promise<void> => {
     if (chosen.pkiDir !== undefined) chosen.role = ["init"];
     chosen.isLost = false;
-    return chosen.start().waitForOutput(readyText, patienceMs);
+    return chosen.start().waitForOutput(readyText, timeoutMs);
   };
   const rejoin = async (): Promise<void> => {
     for (const machine of othersOf(cluster, chosen)) {

@@ -12,7 +12,7 @@ import { joinFlagsOf } from "../../support/secure-cluster.ts";
 import { readyText } from "../../support/server-under-test.ts";
 import { succeeds } from "../../support/succeeds.ts";
 import { waitFor } from "../../support/wait.ts";
-import { type Cluster, copyTree, type Machine, oldKeys, patienceMs, valueOfKey } from "./cluster.ts";
+import { type Cluster, copyTree, type Machine, oldKeys, timeoutMs, valueOfKey } from "./cluster.ts";
 
 const storeOf = ({ memberDir }: Machine): string => join(currentGeneration(join(memberDir, "store")), "data.mdb");
 const walOf = ({ walDir, memberDir }: Machine): string => walDir ?? join(memberDir, "log");
@@ -90,14 +90,14 @@ export async function startDamaged(cluster: Cluster, machine: Machine, name: Dam
   machine.start();
   const hasFound = (): boolean =>
     !machine.isRunning || /"msg":"(waiting (to|for a majority)|found a corrupt|[^"]*repair)/.test(machine.output);
-  await waitFor("the member has started", () => hasFound() || machine.output.includes(readyText), patienceMs);
+  await waitFor("the member has started", () => hasFound() || machine.output.includes(readyText), timeoutMs);
   if (name !== "a bad page") return;
   await using client = await cluster.connect([machine]);
   const read = async (): Promise<boolean> => {
     await succeeds(client.kv.get(damagedKey, { timeout: 1000 }));
     return hasFound();
   };
-  await waitFor("the member has read the bad page", read, patienceMs, 100);
+  await waitFor("the member has read the bad page", read, timeoutMs, 100);
 }
 
 async function quarantine(cluster: Cluster, machine: Machine, name: DamageName): Promise<void> {
@@ -106,7 +106,7 @@ async function quarantine(cluster: Cluster, machine: Machine, name: DamageName):
   // If the leader has changed meanwhile, no member witnesses a loss.
   const isMissed = (): boolean => machine.hasLostEntries && machine.output.includes(readyText);
   const isOver = (): boolean => machine.has("quarantine.json") || machine.has("previous") || !machine.isRunning;
-  await waitFor("the member is quarantined", () => isOver() || isMissed(), patienceMs);
+  await waitFor("the member is quarantined", () => isOver() || isMissed(), timeoutMs);
   await machine.stop();
 }
 
@@ -120,7 +120,7 @@ async function joinUnreachable(machine: Machine): Promise<void> {
   machine.start([], machine.unadvertisedUrl);
   const path = join(machine.memberDir, "directories.json");
   const isRegistered = (): boolean => existsSync(path) && /"isIntroduced": ?true/.test(readFileSync(path, "utf8"));
-  await waitFor("the learner has registered its directory", isRegistered, patienceMs, 50);
+  await waitFor("the learner has registered its directory", isRegistered, timeoutMs, 50);
   await machine.stop();
 }
 
@@ -158,7 +158,7 @@ export const repairMoments = {
   },
   "rejoined and caught up": async (cluster, machine) => {
     await setDataAside(cluster, machine);
-    await machine.start().waitForOutput(readyText, patienceMs);
+    await machine.start().waitForOutput(readyText, timeoutMs);
     await machine.stop();
   },
 } satisfies Record<string, Moment>;
@@ -184,7 +184,7 @@ export const moments: Record<string, Moment> = {
   },
   "just joined": async (cluster, machine) => {
     await prepareJoin(cluster, machine);
-    await machine.start().waitForOutput("joined the cluster as a learner", patienceMs);
+    await machine.start().waitForOutput("joined the cluster as a learner", timeoutMs);
     await machine.stop();
   },
   removed: async (cluster, machine) => {
@@ -193,13 +193,13 @@ export const moments: Record<string, Moment> = {
     const remove = async (): Promise<boolean> =>
       (await cluster.shell(`quorate member remove ${ID}`, othersOf(cluster, machine))).status === 0;
     // The leader rejects a removal until it has been connected to the others for a while.
-    await waitFor("the member is removed", async () => !machine.isRunning || (await remove()), patienceMs, 1000);
-    await waitFor("the member exits", () => !machine.isRunning, patienceMs);
+    await waitFor("the member is removed", async () => !machine.isRunning || (await remove()), timeoutMs, 1000);
+    await waitFor("the member exits", () => !machine.isRunning, timeoutMs);
   },
   superseded: async (cluster, machine) => {
     for (const each of cluster.machines) await each.stop();
-    await othersOf(cluster, machine)[0]!.start(["--force-new-cluster"]).waitForOutput(readyText, patienceMs);
-    await machine.start().waitForExit(patienceMs);
+    await othersOf(cluster, machine)[0]!.start(["--force-new-cluster"]).waitForOutput(readyText, timeoutMs);
+    await machine.start().waitForExit(timeoutMs);
   },
 };
 

@@ -13,8 +13,7 @@ const maintenanceIntervals = {
   scrubPeriodMs: 0,
 };
 const eventKey = eventKeyOf(2, 0);
-/** Enough for two examinations. */
-const patientMs = 20_000;
+const twoExaminationsMs = 20_000;
 
 const leaderOf = (world: World): WorldMember => world.leader ?? assert.fail("no leader");
 const alarmedIds = (world: World): bigint[] =>
@@ -111,7 +110,7 @@ for (const size of [1, 2, 3, 5]) {
         await raise(world, 0n, ...all);
         const end = fault((role === "last" && world.followers.at(-1)) || leaderOf(world));
         const commandCount = commandCountOf(leaderOf(world));
-        await world.clock.advance(patientMs);
+        await world.clock.advance(twoExaminationsMs);
         assert.equal(commandCountOf(leaderOf(world)), commandCount, "an alarm has changed");
         end();
         await assertWritesResume(world);
@@ -126,7 +125,7 @@ test("the alarm stays while a voter is down, and the others do not read their st
   const scrub = t.mock.method(leaderOf(world).replica.maintenance.scrubber, "run");
   await world.value(down.close());
   await raise(world, 0n);
-  await world.clock.advance(patientMs);
+  await world.clock.advance(twoExaminationsMs);
   assert.deepEqual([alarmedIds(world), scrub.mock.callCount()], [[0n], 0]);
   await down.open();
   await assertWritesResume(world);
@@ -137,7 +136,7 @@ test("the alarm stays while a voter's release cannot scrub on request", async ()
   const { transport } = leaderOf(world).core;
   transport.buildOf = (id) => (id === world.followers[0]?.id ? undefined : "same");
   await raise(world, 0n);
-  await world.clock.advance(patientMs);
+  await world.clock.advance(twoExaminationsMs);
   assert.deepEqual(alarmedIds(world), [0n]);
   transport.buildOf = () => "same";
   await assertWritesResume(world);
@@ -146,7 +145,7 @@ test("the alarm stays while a voter's release cannot scrub on request", async ()
 test("the alarm stays with --auto-disarm=false", async () => {
   const world = await cluster(3, false);
   await raise(world, 0n);
-  await world.clock.advance(patientMs);
+  await world.clock.advance(twoExaminationsMs);
   assert.deepEqual(alarmedIds(world), [0n]);
   await world.close();
 });
