@@ -142,7 +142,8 @@ test("slow readers of large responses do not stop other clients", linuxOnly, asy
         call.on("error", (error: NodeJS.ErrnoException) => errorCodes.push(error.code));
         responses.push(response.on("error", (error: NodeJS.ErrnoException) => errorCodes.push(error.code)));
       }
-      const timer = setInterval(() => responses.map((response) => response.read(response.readableLength)), 100);
+      // A larger read would raise the stream's high-water mark, and with it the rate.
+      const timer = setInterval(() => responses.map((response) => response.read(16 * 1024)), 100);
       try {
         await scene.wire.kv.deleteRange({ key, rangeEnd }, scene.call);
         await waitFor("the messages are charged", async () => (await scene.pool("large_responses")) >= 45_000_000);
