@@ -8,7 +8,7 @@
 //   of its own requests has created. A late delete therefore matches no later entry, and no token is repeated.
 // - A waiter that gives up deletes its key, and returns only once the delete is confirmed or reported as unconfirmed.
 
-import { compare, type KeyRange, type ListResult, op, QuorateError } from "../../sdk/index.ts";
+import { compare, type KeyRange, type ListResult, type Op, op, QuorateError, type Txn } from "../../sdk/index.ts";
 import { Canceler, type CancelSignal, raceAbort } from "../../sdk/internal/abort.ts";
 import { type WarningSource, warn, warnFor } from "../../sdk/internal/warn.ts";
 import { isUnconfirmed, reasonOf, unconfirmedError } from "../errors.ts";
@@ -18,8 +18,16 @@ import type { Session } from "../session/session.ts";
 import { deleteIfUnchanged } from "./orphan-key-cleaner.ts";
 import { type LocalLock, tryAcquireLocalLock } from "./session-keys.ts";
 import { retryInSession } from "./session-retry.ts";
-import { waitDelete } from "./wait-delete.ts";
-import { type Blockers, type KeyWithLease, lookBack, minLookBack, toBlockers, type WaiterSpec } from "./waiter-spec.ts";
+import { untilDeleted, watchDeletes } from "./wait-delete.ts";
+import {
+  type Blockers,
+  type KeyWithLease,
+  lookBack,
+  minLookBack,
+  remainingBlockers,
+  toBlockers,
+  type WaiterSpec,
+} from "./waiter-spec.ts";
 
 interface Position {
   /** Revision of the read. */
@@ -189,35 +197,33 @@ export class QueueEntry {
   /** Waits until nothing blocks the entry, and returns the revision at which that was observed. */
   async waitForTurn(joined: Position, deadline: WaitDeadline): Promise<bigint> {
     let position = joined;
-    while (position.blockers !== undefined)
-      position = await this.#advance(position.blockers, position.revision, deadline);
+    while (position.blockers !== undefined) position = await this.#advance(position.blockers, deadline);
     return position.revision;
   }
 
-  /** Waits for the keys that blocked this entry at `revision`, and returns its next position. */
-  async #advance(blockers: Blockers, revision: bigint, deadline: WaitDeadline): Promise<Position> {
-    const waited = blockers.predecessor && (await this.#waitInMember(blockers.predecessor, deadline));
+  /** Waits until the keys that block this entry may be gone, and returns its next position. */
+  async #advance(blockers: Blockers, deadline: WaitDeadline): Promise<Position> {
+    const { client, ended } = this.session;
+    const { predecessor } = blockers;
+    // The read is skipped while the predecessor exists. Its session may create the same key again, behind ours.
+    const isGone = predecessor && compare(predecessor.keyBytes).createRevision("!=", predecessor.createRevision);
+    const read = isGone === undefined ? this.#positionRead() : this.#positionRead().if(isGone);
+    using scope = anySignal(ended, deadline.over);
+    const waited = predecessor && (await waitInMember(read, scope));
     if (waited?.succeeded) return this.#toPosition(waited.responses, waited.revision, deadline);
-    // The predecessor still existed at the revision of a waiting read that did not succeed.
-    await this.#untilDeleted(blockers, waited?.revision ?? revision, deadline);
+    // etcd serves a watch that starts in the past only every 100 ms. This one starts now, and a read covers the gap.
+    await using watch = watchDeletes(client, blockers, { signal: scope.signal, ref: true });
+    // Reading the watch reports its failure.
+    await watch.ready.catch(() => undefined);
+    const { succeeded, responses, revision } = await retryInSession(this.session, deadline, () =>
+      read.commit({ signal: scope }),
+    );
+    const position = succeeded ? await this.#toPosition(responses, revision, deadline) : { revision, blockers };
+    const remaining = remainingBlockers(blockers, position.blockers);
+    if (remaining === undefined) return position;
+    // A lagging member may report the deletion of an earlier key of the same name, so only a read decides.
+    await awaitWatch(untilDeleted(watch, remaining), deadline, scope.signal);
     return this.#readPosition(deadline);
-  }
-
-  /**
-   * Reads the position if the predecessor leaves soon, which saves creating and canceling a watch. Returns `undefined` if
-   * the server offers no waiting read, or the read fails.
-   */
-  async #waitInMember({ keyBytes, createRevision }: KeyWithLease, deadline: WaitDeadline) {
-    const read = this.#positionRead().if(compare(keyBytes).createRevision("!=", createRevision));
-    using scope = anySignal(this.session.ended, deadline.over);
-    try {
-      return await read.commitWaiting({ signal: scope, timeout: waitingReadTimeoutMs });
-    } catch (error) {
-      if (scope.aborted) throw scope.reason;
-      if (!(error instanceof QuorateError)) throw error;
-      // The watch and the read that follow retry a transient error and report a lasting one.
-      return undefined;
-    }
   }
 
   async #readPosition(deadline: WaitDeadline): Promise<Position> {
@@ -295,16 +301,6 @@ export class QueueEntry {
       if (!result.succeeded) throw this.#removedError();
       page = result.responses[0].items;
     }
-  }
-
-  /**
-   * Waits until enough blocking keys are deleted, or until the watch is inconclusive and the queue must be read again.
-   */
-  async #untilDeleted(blockers: Blockers, revision: bigint, deadline: WaitDeadline): Promise<void> {
-    const { client, ended } = this.session;
-    using scope = anySignal(ended, deadline.over);
-    const departure = waitDelete(client, blockers, revision, { signal: scope.signal, ref: true });
-    await awaitWatch(departure, deadline, scope.signal);
   }
 
   // --- leaving ---
@@ -404,6 +400,21 @@ export class QueueEntry {
     const { succeeded } = await keepTrying(client, () => removal.commitUrgently({ signal: ended }), retries);
     // An earlier attempt with an unknown outcome may have deleted it.
     return succeeded || isUnanswered ? "present" : "absent";
+  }
+}
+
+/**
+ * Commits `read` once its condition holds, if that is soon, which saves creating and canceling a watch. Returns
+ * `undefined` if the server offers no waiting read, or the read fails.
+ */
+async function waitInMember<Ops extends readonly Op<unknown>[]>(read: Txn<Ops>, signal: CancelSignal) {
+  try {
+    return await read.commitWaiting({ signal, timeout: waitingReadTimeoutMs });
+  } catch (error) {
+    if (signal.aborted) throw signal.reason;
+    if (!(error instanceof QuorateError)) throw error;
+    // The watch and the read that follow retry a transient error and report a lasting one.
+    return undefined;
   }
 }
 

@@ -1,5 +1,5 @@
 // Waits for keys to be deleted. Waiters use it for their predecessors, and holders for their own key.
-import { type Client, CompactedError } from "../../sdk/index.ts";
+import { type Client, CompactedError, type Watch } from "../../sdk/index.ts";
 import type { Blockers } from "./waiter-spec.ts";
 
 export interface WaitDeleteOptions {
@@ -8,19 +8,17 @@ export interface WaitDeleteOptions {
   readonly ref: boolean;
 }
 
+/** Without `startRevision`, the watch starts after the revision that its member has reached, which may be an old one. */
+export const watchDeletes = (client: Client, { range }: Blockers, options: WaitDeleteOptions, startRevision?: bigint) =>
+  client.watch(range, { startRevision, only: "delete", resync: "error", signal: options.signal, ref: options.ref });
+
 /**
- * Watches from `revision + 1` until `count` of the blocking keys are deleted. Returns `false` if the watch is
+ * Reads `watch` until `count` of the blocking keys are deleted, and closes it. Returns `false` if the watch is
  * inconclusive because of a compaction or because the client is closing; the caller must then read the keys.
  *
  * Rejects with any other watch error, which says nothing about the keys.
  */
-export async function waitDelete(
-  client: Client,
-  { range, ahead, count }: Blockers,
-  revision: bigint,
-  { signal, ref }: WaitDeleteOptions,
-): Promise<boolean> {
-  const watch = client.watch(range, { startRevision: revision + 1n, only: "delete", resync: "error", signal, ref });
+export async function untilDeleted(watch: Watch, { ahead, count }: Blockers): Promise<boolean> {
   let left = count;
   try {
     for await (const { events } of watch) {
@@ -29,10 +27,11 @@ export async function waitDelete(
     }
     return false;
   } catch (error) {
-    if (error instanceof CompactedError && !signal.aborted) return false;
+    if (error instanceof CompactedError) return false;
     throw error;
-  } finally {
-    // Close later, so that the caller's next request is sent first.
-    client.clock.nextTurn(() => void watch.close());
   }
 }
+
+/** Like {@link untilDeleted}, for exactly the deletions after `revision`. Its caller can therefore trust `true`. */
+export const waitDelete = (client: Client, blockers: Blockers, revision: bigint, options: WaitDeleteOptions) =>
+  untilDeleted(watchDeletes(client, blockers, options, revision + 1n), blockers);

@@ -32,6 +32,13 @@ export interface Blockers {
   readonly predecessor?: KeyWithLease;
 }
 
+/** Returns the part of `earlier` that a later read still found, or `undefined` if enough of those keys are gone. */
+export function remainingBlockers(earlier: Blockers, later: Blockers | undefined): Blockers | undefined {
+  const ahead = new Set([...earlier.ahead].filter((key) => later?.ahead.has(key)));
+  const count = earlier.count - (earlier.ahead.size - ahead.size);
+  return count > 0 ? { range: earlier.range, ahead, count } : undefined;
+}
+
 /** Number of keys that a join reads. More are read only if these and the count leave its position open. */
 export const minLookBack = 8;
 

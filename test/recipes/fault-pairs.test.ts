@@ -9,7 +9,7 @@ import { scenarioNames } from "../robustness/sim/fault-pairs/scenarios.ts";
 import { isLongRun } from "../support/iterations.ts";
 
 /** All kinds would take more than half an hour. */
-const paired: readonly FaultKind[] = isLongRun ? allFaults : ["lost", "abort", "denied"];
+const paired: readonly FaultKind[] = isLongRun ? allFaults : ["lost", "abort", "denied", "late", "lag"];
 
 for (const name of scenarioNames) {
   test(`${name}: no pair of faults breaks a rule`, async (t) => {

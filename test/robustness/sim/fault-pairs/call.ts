@@ -2,7 +2,7 @@
 import type { HeldLock } from "../../../../recipes/index.ts";
 import { type CallOptions, op, QuorateError } from "../../../../sdk/index.ts";
 import type { Actor } from "./actor.ts";
-import type { Injector } from "./injector.ts";
+import { type Injector, watchDelays } from "./injector.ts";
 import { type Hold, isNotApplied, type Ledger, type Owned, type Write } from "./ledger.ts";
 import type { Stage } from "./stage.ts";
 
@@ -22,6 +22,7 @@ type Work<Lock> = (lock: Lock, call: Call) => unknown;
 export const lockPrefix = "locks/";
 /** How long work continues after its signal has aborted. */
 const stopMs = 3000;
+const longTimeoutMs = 30_000;
 
 export class Call {
   readonly label: string;
@@ -35,7 +36,7 @@ export class Call {
   readonly #pending: Promise<unknown>[] = [];
   #holds: readonly Hold[] = [];
 
-  constructor(context: Context, actor: Actor, { timeoutMs = 30_000, share = 1 } = {}) {
+  constructor(context: Context, actor: Actor, { timeoutMs = longTimeoutMs, share = 1 } = {}) {
     this.label = `${actor.name}.${actor.signals.push(this.#controller.signal)}`;
     this.#context = context;
     this.#actor = actor;
@@ -156,7 +157,9 @@ export class Call {
   #checkCause(error: unknown): void {
     const { stage, injector } = this.#context;
     stage.log?.(`${this.label} gets ${codeOf(error)}, ${(error as QuorateError).outcome}: ${error}`);
-    const hasFault = injector.injected.length > 0 || injector.shouldLose !== undefined;
+    // A waiter that times out after a brief delay of its watch has missed a release.
+    const faults = injector.injected.filter((kind) => this.#timeoutMs < longTimeoutMs || !watchDelays.includes(kind));
+    const hasFault = faults.length > 0 || injector.shouldLose !== undefined;
     const { hasLostSession } = this.#actor;
     const isExplained: Record<string, boolean> = {
       ABORTED: this.#controller.signal.aborted,

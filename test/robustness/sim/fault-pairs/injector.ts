@@ -3,7 +3,7 @@
 // A case is a list of choices in the order in which they take effect. `3:lost` is a fault of the third request. `3@7`
 // makes that request arrive after all, at the seventh step. Runs are deterministic, so a run with one more choice is the
 // same up to that choice.
-import { LeaseKeepAliveRequest, WatchRequest } from "../../../../proto/gen/etcdserverpb/rpc.ts";
+import { LeaseKeepAliveRequest, WatchRequest, WatchResponse } from "../../../../proto/gen/etcdserverpb/rpc.ts";
 import { CallFailure, grpcStatus } from "../../../../sdk/connection/grpc-status.ts";
 import { createDeferred } from "../../../../sdk/internal/abort.ts";
 import type { Dial, PendingCall, UnaryRequest } from "../../../../sdk/internal/transport.ts";
@@ -21,17 +21,37 @@ export const faultKinds = {
   denied: "the request is denied",
   outage: "the cluster is unreachable for 4.5 s",
   deadline: "the cluster is unreachable until just after the session's deadline",
+  late: "the watch is created 600 ms later",
+  lag: "the member of the watch lags, so its current revision is the first",
 };
 export type FaultKind = keyof typeof faultKinds;
 
 export const allFaults = Object.keys(faultKinds) as FaultKind[];
+/** These only delay a watch. */
+export const watchDelays: readonly FaultKind[] = ["late", "lag"];
+const writeFaults = allFaults.filter((kind) => !watchDelays.includes(kind));
 /** Nobody can tell whether a read without a response has arrived. */
-const readFaults = allFaults.filter((kind) => kind !== "unanswered" && kind !== "cut");
+const readFaults = writeFaults.filter((kind) => kind !== "unanswered" && kind !== "cut");
 /** A stream cannot lose a single message. */
 const watchFaults: readonly FaultKind[] = ["reset", "abort", "outage", "deadline"];
 
 export const faultsOf = (choices: readonly string[]) =>
   choices.flatMap((choice) => choice.split(":").slice(1) as FaultKind[]);
+
+const firstRevision = 1n;
+
+/** A lagging member confirms a watch at an old revision, and then reports the changes that it catches up with. */
+function withLag(responses: AsyncIterator<Uint8Array>, laggingIds: ReadonlySet<bigint>): AsyncIterator<Uint8Array> {
+  return {
+    async next() {
+      const result = await responses.next();
+      const response = result.done ? undefined : WatchResponse.decode(result.value);
+      if (!response?.created || !laggingIds.has(response.watchId)) return result;
+      response.header!.revision = firstRevision;
+      return { value: WatchResponse.encode(response).finish() };
+    },
+  };
+}
 
 interface Withheld {
   readonly request: UnaryRequest;
@@ -110,17 +130,33 @@ export class Injector {
         this.isEnabled && /\.(KV|Wait|Lease)\//.test(request.path)
           ? this.#call(actor, request, send, failures)
           : send(request);
-      transport.stream = (path, messages, ...rest) => open(path, this.#observe(actor, path, messages), ...rest);
+      transport.stream = (path, messages, ...rest) => {
+        const laggingIds = new Set<bigint>();
+        const responses = open(path, this.#observe(actor, path, messages, laggingIds), ...rest);
+        return path.endsWith("/Watch") ? withLag(responses, laggingIds) : responses;
+      };
       return transport;
     };
   }
 
-  async *#observe(actor: Actor, path: string, messages: AsyncIterable<Uint8Array>): AsyncIterable<Uint8Array> {
+  async *#observe(actor: Actor, path: string, messages: AsyncIterable<Uint8Array>, laggingIds: Set<bigint>) {
     for await (const message of messages) {
       if (path.endsWith("/LeaseKeepAlive")) actor.onRenewal(LeaseKeepAliveRequest.decode(message).ID);
-      const isWatch = path.endsWith("/Watch") && WatchRequest.decode(message).requestUnion?.$case === "createRequest";
-      if (isWatch && this.isEnabled) this.#nextFault(actor, watchFaults, () => "Watch");
-      yield message;
+      const request = path.endsWith("/Watch") ? WatchRequest.decode(message).requestUnion : undefined;
+      if (request?.$case !== "createRequest" || !this.isEnabled) {
+        yield message;
+        continue;
+      }
+      const { startRevision, watchId } = request.value;
+      // The member does not choose the start of a watch that names one.
+      const kinds = startRevision === 0n ? [...watchFaults, ...watchDelays] : watchFaults;
+      const fault = this.#nextFault(actor, kinds, () => `Watch from ${startRevision}`);
+      if (fault === "late") await this.#stage.sleep(600);
+      if (fault === "lag") {
+        laggingIds.add(watchId);
+        request.value.startRevision = firstRevision + 1n;
+      }
+      yield WatchRequest.encode({ requestUnion: request }).finish();
     }
   }
 
@@ -156,7 +192,7 @@ export class Injector {
     send: (request: UnaryRequest) => PendingCall,
     failures: Set<(failure: CallFailure) => void>,
   ): PendingCall {
-    const chosen = this.#nextFault(actor, canWrite(request) ? allFaults : readFaults, () => describeRequest(request));
+    const chosen = this.#nextFault(actor, canWrite(request) ? writeFaults : readFaults, () => describeRequest(request));
     const fault = this.shouldLose?.(request) ? "lost" : chosen;
     const number = this.#requests;
     const { promise: response, resolve, reject } = createDeferred<Uint8Array>();

@@ -77,6 +77,21 @@ async function behindRival(context: Context, kind: Kind, holdMs: number, calls: 
   await ended;
 }
 
+/**
+ * The subject waits long enough to need a watch. The rival has held the lock before, and asks for it again at once. Its
+ * key is therefore deleted both before the wait and during it, and then exists again behind that of the subject.
+ */
+async function betweenRivals(context: Context, own: Kind, other: Kind): Promise<void> {
+  let subject: Promise<void> | undefined;
+  await run(context, context.rival, other);
+  await run(context, context.rival, other, () => {
+    subject = run(context, context.subject, own);
+    return context.stage.sleep(500);
+  });
+  await run(context, context.rival, other);
+  await subject;
+}
+
 /** Observers must see the value that the leader reports. */
 function checkValue({ stage }: Context, { key, value, signal }: Leadership): void {
   const stored = stage.truth.keyAt(key, stage.truth.revision)?.value;
@@ -126,6 +141,7 @@ export const scenarios = {
   },
   /** The wait is long enough to need a watch. */
   "mutex-wait": (context) => behindRival(context, mutex, 700, () => acquire(context, mutex)),
+  "mutex-rejoin": (context) => betweenRivals(context, mutex, mutex),
   /** The hold is long enough for the holder to watch its key. */
   "mutex-long": (context) => runAheadOfRival(context, mutex, mutex, () => context.stage.sleep(200)),
   "mutex-callers": (context) =>
@@ -140,11 +156,13 @@ export const scenarios = {
     await acquire(context, read);
     await runAheadOfRival(context, write, read);
   },
+  "read-rejoin": (context) => betweenRivals(context, read, write),
   writers: (context) => Promise.all([acquire(context, write), run(context, context.subject, write)]),
   semaphore: (context) =>
     behindRival(context, permit, 60_000, async () => {
       await runAheadOfRival(context, permit, permit, commit);
     }),
+  "semaphore-rejoin": (context) => behindRival(context, permit, 60_000, () => betweenRivals(context, permit, permit)),
   "semaphore-try": (context) => tryAcquire(context, permit),
   async election(context) {
     const election = new Election(context.subject.client, lockName);
