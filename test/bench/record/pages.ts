@@ -112,7 +112,10 @@ function sdkTable(results: Results): string {
   // The other libraries lack some recipes.
   const rateOf = (row: string, server: string): string =>
     formatCount(median(samplesOf(results, { mode: "plain", row: `sdk-${row}`, server }, "perSecond")));
-  const lines = sdkRows.map(({ name, title }) => [title, ...contenders.map((server) => rateOf(name, server))]);
+  // The page shows contention with 8 clients throughout.
+  const lines = sdkRows
+    .filter(({ name }) => name !== "handoff-2")
+    .map(({ name, title }) => [title, ...contenders.map((server) => rateOf(name, server))]);
   return markdownTable(["Operations per second", ...contenders], lines);
 }
 

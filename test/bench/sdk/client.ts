@@ -1,41 +1,62 @@
 // The client process of the `sdk` benchmark. It takes a Job as JSON and prints the Figures of each row as JSON.
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
+import { createRequire } from "node:module";
 import { join } from "node:path";
 import { pathToFileURL } from "node:url";
 import type * as Quorate from "../../../recipes/everything.ts";
+import { quantile } from "../lib/statistics.ts";
 import { type Figures, type Job, type Operation, type Recipe, recipeNames, rows } from "./rows.ts";
+
+/** Runs while a lock is held. */
+type Work = () => Promise<void> | void;
 
 /** One connection. */
 interface Store {
   get(key: string): Promise<string | null | undefined>;
   put(key: string, value: string): Promise<unknown>;
-  /** Acquires a lock, and returns a function that releases it. */
-  lock(name: string): Promise<() => Promise<unknown>>;
+  withLock(name: string, work: Work): Promise<void>;
   /** The other recipes, which only the SDK has. Each acquires and releases once. */
-  readonly recipes?: { readonly [Name in Recipe]: (worker: number) => Promise<unknown> };
+  readonly recipes?: { readonly [Name in Recipe]: (worker: number, work: Work) => Promise<unknown> };
 }
 
 const job = JSON.parse(process.argv[2]!) as Job;
 const ca = job.caFile === undefined ? undefined : readFileSync(job.caFile);
+const entry = join(job.checkout, "dist/quorate-client/index.mjs");
+
+/** Creates spans, but exports none. It must run before grpc-js is loaded. */
+async function startTracing(): Promise<void> {
+  const { GrpcInstrumentation } = await import("@opentelemetry/instrumentation-grpc");
+  const { BasicTracerProvider } = await import("@opentelemetry/sdk-trace-base");
+  new GrpcInstrumentation().setTracerProvider(new BasicTracerProvider());
+  const { Client } = createRequire(entry)("@grpc/grpc-js");
+  assert(Client.prototype.makeUnaryRequest.__wrapped, "the grpc-js of the checkout is not instrumented");
+}
+
+async function hold(lockable: { acquire(): Promise<{ release(): Promise<unknown> }> }, work: Work): Promise<void> {
+  const lock = await lockable.acquire();
+  await work();
+  await lock.release();
+}
 
 const stores = {
   async sdk(): Promise<Store> {
-    const entry = pathToFileURL(join(job.checkout, "dist/quorate-client/index.mjs")).href;
-    const { connect, Election, Mutex, Queue, ReadWriteLock, Semaphore } = (await import(entry)) as typeof Quorate;
+    const sdk = (await import(pathToFileURL(entry).href)) as typeof Quorate;
+    const { connect, Election, Mutex, Queue, ReadWriteLock, Semaphore } = sdk;
     const client = await connect({
       endpoints: job.endpoints,
       ...(ca === undefined ? {} : { tls: { ca }, credentials: job.credentials }),
     });
     const queues: Quorate.Queue[] = [];
+    const run = (lockable: Quorate.Lockable, work: Work) =>
+      job.usesCallbacks ? lockable.runExclusive(work) : hold(lockable, work);
     return {
       recipes: {
         election: async () => (await new Election(client, "bench/election").campaign(value)).resign(),
-        semaphore: async () => (await new Semaphore(client, "bench/semaphore", { permits: 3 }).acquire()).release(),
-        async readWrite(worker) {
+        semaphore: (_, work) => run(new Semaphore(client, "bench/semaphore", { permits: 3 }), work),
+        readWrite(worker, work) {
           const { read, write } = new ReadWriteLock(client, "bench/read-write");
-          const lock = await (worker % 4 === 0 ? write : read).acquire();
-          await lock.release();
+          return run(worker % 4 === 0 ? write : read, work);
         },
         async queue(worker) {
           const queue = (queues[worker] ??= new Queue(client, `bench/queue/${worker}`));
@@ -45,10 +66,7 @@ const stores = {
       },
       get: async (key) => (await client.kv.get(key))?.value,
       put: (key, value) => client.kv.put(key, value),
-      async lock(name) {
-        const lock = await new Mutex(client, name).acquire();
-        return () => lock.release();
-      },
+      withLock: (name, work) => run(new Mutex(client, name), work),
     };
   },
   async etcd3(): Promise<Store> {
@@ -58,10 +76,7 @@ const stores = {
     return {
       get: (key) => client.get(key).string(),
       put: (key, value) => client.put(key).value(value).exec(),
-      async lock(name) {
-        const lock = await client.lock(name).acquire();
-        return () => lock.release();
-      },
+      withLock: (name, work) => hold(client.lock(name), work),
     };
   },
   async redis(): Promise<Store> {
@@ -71,10 +86,11 @@ const stores = {
     return {
       get: (key) => client.get(key),
       put: (key, value) => client.set(key, value),
-      async lock(name) {
+      async withLock(name, work) {
         const mutex = new Mutex(client, name);
         await mutex.acquire();
-        return () => mutex.release();
+        await work();
+        await mutex.release();
       },
     };
   },
@@ -82,36 +98,52 @@ const stores = {
 
 const value = "v".repeat(100);
 let holders = 0;
-const operations: { readonly [Name in Operation]: (store: Store, worker: number) => Promise<unknown> } = {
+type Perform = (store: Store, worker: number, onAcquired: () => void) => Promise<unknown>;
+const put = (store: Store, worker: number) => store.put(`bench/key/${worker}`, value);
+const operations: { readonly [Name in Operation]: Perform } = {
   get: async (store, worker) => assert.equal(await store.get(`bench/key/${worker}`), value),
-  put: (store, worker) => store.put(`bench/key/${worker}`, value),
-  lock: async (store, worker) => (await store.lock(`bench/lock/${worker}`))(),
-  async handoff(store) {
-    const release = await store.lock("bench/contended");
-    assert.equal(++holders, 1);
-    await Promise.resolve();
-    holders--;
-    await release();
-  },
-  election: (store, worker) => store.recipes!.election(worker),
-  semaphore: (store, worker) => store.recipes!.semaphore(worker),
-  readWrite: (store, worker) => store.recipes!.readWrite(worker),
-  queue: (store, worker) => store.recipes!.queue(worker),
+  put,
+  lock: (store, worker, onAcquired) => store.withLock(`bench/lock/${worker}`, onAcquired),
+  handoff: (store, _, onAcquired) =>
+    store.withLock("bench/contended", async () => {
+      onAcquired();
+      assert.equal(++holders, 1);
+      await Promise.resolve();
+      holders--;
+    }),
+  election: (store, ...args) => store.recipes!.election(...args),
+  semaphore: (store, ...args) => store.recipes!.semaphore(...args),
+  readWrite: (store, ...args) => store.recipes!.readWrite(...args),
+  queue: (store, ...args) => store.recipes!.queue(...args),
 };
 
 /** Repeats an operation in one worker per store. */
 async function measure(operation: Operation, workers: readonly Store[], seconds: number): Promise<Figures> {
   const cpuBefore = process.cpuUsage();
   const startMs = performance.now();
+  const waitsMs: number[] = [];
   let count = 0;
-  const work = async (store: Store, worker: number): Promise<void> => {
-    for (; performance.now() - startMs < seconds * 1000; count++) await operations[operation](store, worker);
+  const repeat = async (store: Store, worker: number): Promise<void> => {
+    let calledMs = performance.now();
+    const onAcquired = (): void => {
+      waitsMs.push(performance.now() - calledMs);
+    };
+    while (calledMs - startMs < seconds * 1000) {
+      await operations[operation](store, worker, onAcquired);
+      count++;
+      calledMs = performance.now();
+    }
   };
-  await Promise.all(workers.map(work));
+  await Promise.all(workers.map(repeat));
   const { user, system } = process.cpuUsage(cpuBefore);
-  return { perSecond: (count * 1000) / (performance.now() - startMs), clientCpuMicroseconds: (user + system) / count };
+  return {
+    perSecond: (count * 1000) / (performance.now() - startMs),
+    clientCpuMicroseconds: (user + system) / count,
+    ...(waitsMs.length > 0 && { p99WaitMs: quantile(waitsMs, 0.99) }),
+  };
 }
 
+if (job.isTraced) await startTracing();
 const open = stores[job.library];
 const shared = await open();
 await measure(
@@ -125,7 +157,7 @@ for (const { name, operation, concurrency, isContended } of rows.filter((row) =>
   if (operation === "handoff" && job.library === "etcd3") continue;
   if (recipeNames.includes(operation as Recipe) && shared.recipes === undefined) continue;
   const workers = await Promise.all(Array.from({ length: concurrency }, isContended ? open : async () => shared));
-  await Promise.all(workers.map(operations.put));
+  await Promise.all(workers.map(put));
   await measure(operation, workers, job.seconds);
   results[name] = await measure(operation, workers, job.seconds);
 }

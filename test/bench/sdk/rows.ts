@@ -18,6 +18,7 @@ export const rows: readonly {
   { name: "put-single", title: "put, one at a time", operation: "put", concurrency: 1 },
   { name: "lock", title: "lock and unlock, 50 names", operation: "lock", concurrency: 50 },
   { name: "lock-single", title: "lock and unlock, one at a time", operation: "lock", concurrency: 1 },
+  { name: "handoff-2", title: "one lock, 2 clients", operation: "handoff", concurrency: 2, isContended: true },
   { name: "handoff", title: "one lock, 8 clients", operation: "handoff", concurrency: 8, isContended: true },
   { name: "election", title: "one election, 8 clients", operation: "election", concurrency: 8, isContended: true },
   { name: "semaphore", title: "3 permits, 8 clients", operation: "semaphore", concurrency: 8, isContended: true },
@@ -34,6 +35,10 @@ export interface Job {
   readonly caFile: string | undefined;
   readonly credentials: { readonly username: string; readonly password: string };
   readonly rows: readonly string[];
+  /** The SDK's locks use `runExclusive` instead of `acquire` and `release`. */
+  readonly usesCallbacks: boolean;
+  /** The process loads OpenTelemetry's gRPC instrumentation. */
+  readonly isTraced: boolean;
   /** The duration of the warm-up, and that of the measurement. */
   readonly seconds: number;
   /** The duration of a load of concurrent locks before the first row, in which V8 optimizes the client and the server. */
@@ -43,4 +48,6 @@ export interface Job {
 export interface Figures {
   readonly perSecond: number;
   readonly clientCpuMicroseconds: number;
+  /** The time until a lock is acquired. Other operations have none. */
+  readonly p99WaitMs?: number;
 }

@@ -10,13 +10,15 @@ import { repositoryRoot } from "../../support/paths.ts";
 import { launch, mustRun } from "../../support/process.ts";
 import { describeMachine } from "../lib/machine.ts";
 import { inOrderOfRun } from "../lib/run-order.ts";
-import { median } from "../lib/statistics.ts";
-import { formatCount, formatTable } from "../lib/text-table.ts";
 import { listOf, numberOf, parseFlags, UsageError } from "../options.ts";
 import { Cluster, credentials, writeCertificates } from "../realistic/cluster.ts";
 import type { Recorder } from "../realistic/results.ts";
 import { type BenchTarget, etcdTarget, quorateTarget, targetFlags } from "../target.ts";
+import { formatFigures, formatTargets, type Sample } from "./report.ts";
 import { type Figures, type Job, rows } from "./rows.ts";
+import { targets } from "./targets.ts";
+
+const targetNames = [...new Set(targets.map(({ name }) => name))];
 
 export const sdkUsage = `Usage: npm run bench -- sdk [options]
 
@@ -24,11 +26,13 @@ Measures operations per second from one Node.js process. Redis takes part with o
   --etcd DIR      adds the etcd in DIR, through our SDK and through the etcd3 package
   --baseline DIR  adds the server and SDK of another built checkout
   --rows A,B      default ${rows.map(({ name }) => name).join(",")}
+  --targets A,B   instead of rows, measures only what these targets need, and compares them; needs --baseline
+                  all, or some of ${targetNames.join(",")}
   --members N     default 1
   --secure        with TLS, as a user that is not root
   --runs N        default 5; the contenders take turns, and medians are shown
   --seconds N     the duration of each warm-up and of each measurement; default 1.5
-  --warm-up N     the seconds of load before the first row; default 8
+  --warm-up N     the seconds of load before the first row; default 8, or 4 with --targets
   --help
 `;
 
@@ -39,8 +43,11 @@ export interface Server extends AsyncDisposable {
 
 interface Contender extends Pick<Job, "library" | "checkout"> {
   readonly title: string;
+  readonly isTraced?: boolean;
   start(): Promise<Server>;
 }
+
+type Options = ReturnType<typeof parseSdkOptions>;
 
 export async function runSdk(args: readonly string[], record?: Recorder): Promise<number> {
   const options = parseSdkOptions(args);
@@ -51,56 +58,58 @@ export async function runSdk(args: readonly string[], record?: Recorder): Promis
   const workDir = mkdtempSync(join(tmpdir(), "quorate-bench-sdk-"));
   try {
     await writeCertificates(workDir);
-    const contenders = contendersOf(options, workDir);
-    const samples = new Map(contenders.map((contender) => [contender, [] as { [row: string]: Figures }[]]));
+    const contenders = contendersOf(options, workDir).filter((contender) => rowsOf(contender, options).length > 0);
+    const titles = contenders.map(({ title }) => title);
+    const incomplete = options.targets?.find((target) => !target.contenders.every((title) => titles.includes(title)));
+    if (incomplete !== undefined) {
+      const flag = options.baseline === undefined ? "--baseline" : "--etcd";
+      throw new UsageError(`the target ${incomplete.name} needs ${flag}`);
+    }
+    const samples: Sample[] = [];
     const caFile = options.isSecure ? join(workDir, "ca.pem") : undefined;
     const program = fileURLToPath(new URL("./client.js", import.meta.url));
     for (let run = 1; run <= options.runs; run++) {
       for (const contender of inOrderOfRun(contenders, run)) {
         process.stderr.write(`run ${run} of ${options.runs}: ${contender.title}\n`);
         await using server = await contender.start();
-        const { library, checkout } = contender;
-        const { rows, seconds, warmUpSeconds } = options;
+        const { library, checkout, isTraced = false } = contender;
+        const { seconds, warmUpSeconds } = options;
         const job: Job = {
           library,
           checkout,
           endpoints: server.endpoints,
           caFile,
           credentials,
-          rows,
+          rows: rowsOf(contender, options),
+          usesCallbacks: options.targets !== undefined,
+          isTraced,
           seconds,
           warmUpSeconds,
         };
         const { stdout } = await mustRun(process.execPath, [program, JSON.stringify(job)]);
         const measured: { [row: string]: Figures } = JSON.parse(stdout);
-        samples.get(contender)!.push(measured);
         const mode = options.isSecure ? "secure" : "plain";
-        for (const [row, figures] of Object.entries(measured))
+        for (const [row, figures] of Object.entries(measured)) {
+          samples.push({ row, contender: contender.title, figures });
           record?.({ mode, row: `sdk-${row}`, server: contender.title }, { ...figures });
+        }
       }
     }
-    const tableOf = (title: string, figure: keyof Figures): string =>
-      formatTable(
-        [{ title, align: "left" }, ...contenders],
-        rows
-          .filter(({ name }) => options.rows.includes(name))
-          .map((row) => [
-            row.title,
-            ...[...samples.values()]
-              .map((runs) => median(runs.map((run) => run[row.name]?.[figure] ?? Number.NaN)))
-              .map((value) => (Number.isNaN(value) ? "-" : formatCount(value))),
-          ]),
-      );
-    const rates = tableOf("Operations per second", "perSecond");
-    process.stdout.write(`${describeMachine(workDir)}\n\n${rates}\n\n`);
-    process.stdout.write(`${tableOf("Client CPU per operation (µs)", "clientCpuMicroseconds")}\n`);
+    const tables =
+      options.targets === undefined ? formatFigures(samples, titles) : [formatTargets(samples, options.targets)];
+    process.stdout.write(`${[describeMachine(workDir), ...tables].join("\n\n")}\n`);
     return 0;
   } finally {
     rmSync(workDir, { recursive: true, force: true });
   }
 }
 
-function contendersOf(options: ReturnType<typeof parseSdkOptions>, workDir: string): Contender[] {
+function rowsOf({ title, isTraced }: Contender, options: Options): readonly string[] {
+  if (options.targets === undefined) return isTraced ? [] : options.rows;
+  return options.targets.filter(({ contenders }) => contenders.includes(title)).map(({ row }) => row);
+}
+
+function contendersOf(options: Options, workDir: string): Contender[] {
   const on = (target: BenchTarget) => () => startCluster(target, options.members, options.isSecure, workDir);
   const checkout = repositoryRoot;
   const contenders: Contender[] = [{ title: "Quorate", library: "sdk", checkout, start: on(quorateTarget()) }];
@@ -108,6 +117,7 @@ function contendersOf(options: ReturnType<typeof parseSdkOptions>, workDir: stri
     const start = on(quorateTarget("baseline", join(options.baseline, "dist/bin/quorate.js")));
     contenders.push({ title: "baseline", library: "sdk", checkout: resolve(options.baseline), start });
   }
+  contenders.push(...contenders.map((each) => ({ ...each, title: `${each.title}, traced`, isTraced: true })));
   if (options.etcd !== undefined) {
     const start = on(etcdTarget(options.etcd));
     contenders.push({ title: "SDK on etcd", library: "sdk", checkout, start });
@@ -171,11 +181,19 @@ export async function startRedis(isSecure: boolean, workDir: string): Promise<Se
   return { endpoints: [`redis://127.0.0.1:${port}`], [Symbol.asyncDispose]: () => child[Symbol.asyncDispose]() };
 }
 
+function targetsNamed(list: string) {
+  const selected = list === "all" ? targetNames : listOf(list);
+  const unknown = selected.find((name) => !targetNames.includes(name));
+  if (unknown !== undefined) throw new UsageError(`unknown target ${unknown}`);
+  return targets.filter(({ name }) => selected.includes(name));
+}
+
 function parseSdkOptions(args: readonly string[]) {
   const [text, flag] = [{ type: "string" }, { type: "boolean" }] as const;
   const values = parseFlags(args, {
     ...targetFlags,
     rows: text,
+    targets: text,
     members: text,
     seconds: text,
     "warm-up": text,
@@ -185,14 +203,17 @@ function parseSdkOptions(args: readonly string[]) {
   const selected = values.rows === undefined ? names : listOf(values.rows);
   const unknown = selected.find((name) => !names.includes(name));
   if (unknown !== undefined) throw new UsageError(`unknown row ${unknown}`);
+  if (values.rows !== undefined && values.targets !== undefined)
+    throw new UsageError("pass either --rows or --targets");
   return {
     etcd: values.etcd,
     baseline: values.baseline,
     rows: selected,
+    targets: values.targets === undefined ? undefined : targetsNamed(values.targets),
     members: numberOf("members", values.members ?? "1", 1),
     runs: numberOf("runs", values.runs ?? "5", 1),
     seconds: numberOf("seconds", values.seconds ?? "1.5", 0.1),
-    warmUpSeconds: numberOf("warm-up", values["warm-up"] ?? "8", 0),
+    warmUpSeconds: numberOf("warm-up", values["warm-up"] ?? (values.targets === undefined ? "8" : "4"), 0),
     isSecure: values.secure ?? false,
     help: values.help ?? false,
   };
