@@ -2,6 +2,7 @@
 
 import type { Client } from "../../sdk/index.ts";
 import { sharedState } from "../../sdk/internal/copies.ts";
+import { TransientMap } from "../../sdk/internal/transient-map.ts";
 import type { OwnershipKind } from "../errors.ts";
 
 /** The holders of one name, numbered in the order of their acquisitions. */
@@ -10,7 +11,7 @@ interface Holders {
   last: number;
 }
 
-const holdersOf = (client: Client) => sharedState(client, "local-holders", () => new Map<string, Holders>());
+const holdersOf = (client: Client) => sharedState(client, "local-holders", () => new TransientMap<string, Holders>());
 
 /** The kinds for which waiting on one's own process is probably a deadlock. It is normal for elections and barriers. */
 const lockKinds: readonly OwnershipKind[] = ["lock", "read lock", "write lock", "permit"];

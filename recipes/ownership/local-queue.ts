@@ -3,6 +3,7 @@
 
 import { type CancelSignal, onAbort } from "../../sdk/internal/abort.ts";
 import { sharedState } from "../../sdk/internal/copies.ts";
+import { TransientMap } from "../../sdk/internal/transient-map.ts";
 import type { Session } from "../session/session.ts";
 
 /** Limits how many callers of one session may have a key in a wait queue on the server. */
@@ -36,7 +37,7 @@ export class LocalQueue<Handoff> {
   /** The caller must call {@link tryEnter} before it awaits anything. */
   static of<Handoff>(session: Session, { name, count }: LocalLimit): LocalQueue<Handoff> {
     const queues = queuesOf<Handoff>(session);
-    if (!queues.has(name)) queues.set(name, new LocalQueue(count, () => queues.delete(name)));
+    if (queues.get(name) === undefined) queues.set(name, new LocalQueue(count, () => queues.delete(name)));
     return queues.get(name)!;
   }
 
@@ -97,4 +98,4 @@ export class LocalQueue<Handoff> {
 }
 
 const queuesOf = <Handoff>(session: Session) =>
-  sharedState(session, "local-queues", () => new Map<string, LocalQueue<Handoff>>());
+  sharedState(session, "local-queues", () => new TransientMap<string, LocalQueue<Handoff>>());

@@ -4,6 +4,7 @@
 import { bytesCodec } from "../../sdk/index.ts";
 import { runDetached } from "../../sdk/internal/async-context.ts";
 import { sharedState } from "../../sdk/internal/copies.ts";
+import { TransientMap } from "../../sdk/internal/transient-map.ts";
 import { warnFor } from "../../sdk/internal/warn.ts";
 import { BackgroundTask } from "../internal/background.ts";
 import { anySignal, type CombinedSignal } from "../internal/waiting.ts";
@@ -30,7 +31,7 @@ export const tryAcquireLocalLock = (session: Session, key: string): LocalLock | 
 
 class SessionKeys {
   readonly #session: Session;
-  readonly #inUse = new Map<string, LocalLock>();
+  readonly #inUse = new TransientMap<string, LocalLock>();
   /** The unused keys that a late write may create, oldest first. */
   readonly #uncertain = new Set<string>();
   readonly #watched = new Map<string, CombinedSignal>();
@@ -41,7 +42,7 @@ class SessionKeys {
   }
 
   tryAcquire(key: string): LocalLock | undefined {
-    if (this.#inUse.has(key)) return undefined;
+    if (this.#inUse.get(key) !== undefined) return undefined;
     // A delete that the cleaner has already sent names an earlier revision, so it cannot match what the caller writes.
     this.#unwatch(key);
     const lock: LocalLock = {

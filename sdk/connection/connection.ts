@@ -3,6 +3,7 @@
 import { type CancelSignal, onAbort } from "../internal/abort.ts";
 import { bindContext, runDetached } from "../internal/async-context.ts";
 import { type Clock, nextTurn, repeat, sleep, type Timer, waitAtMost } from "../internal/clock.ts";
+import { TransientMap } from "../internal/transient-map.ts";
 import {
   ackDelayShare,
   type Connect,
@@ -101,7 +102,7 @@ export class Connection {
   readonly #transport: Transport;
   readonly #options: ConnectionOptions;
   #onClose: ((cause: CallFailure) => void) | undefined;
-  readonly #calls = new Set<OpenCall>();
+  readonly #calls = new TransientMap<OpenCall>();
   readonly #queues: { readonly [L in Lane]: CallQueue };
   readonly #activity: Activity;
   #healthCheck: HealthCheck | undefined;
@@ -279,7 +280,7 @@ export class Connection {
   #endUnacknowledgedCalls(checkSentMs: number): void {
     if (this.isDirect) return;
     const { deadAfterMs } = this.#options;
-    for (const call of [...this.#calls]) {
+    for (const call of this.#calls.keys()) {
       const sinceMs = call.pending?.unacknowledgedSinceMs?.();
       if (sinceMs === undefined || sinceMs >= checkSentMs) continue;
       // Middleware may have sent the call again.
@@ -404,7 +405,7 @@ export class Connection {
   /** Ends the queued calls as unsent. If they were sent to a proxy without a member, writes would have an unknown outcome. */
   #returnQueuedCalls(failure: ProxyFailure): void {
     const notSent = new ProxyFailure(failure.message, "unsent", failure);
-    for (const call of [...this.#calls]) if (call.isWaiting) call.end(notSent);
+    for (const call of this.#calls.keys()) if (call.isWaiting) call.end(notSent);
   }
 
   /** When the latest successful unary call was sent. */
@@ -500,7 +501,7 @@ export class Connection {
     // use-after-free. The session is therefore left alone until the socket has closed, or until the next turn.
     const endCalls = (): void => {
       this.#reportClose();
-      for (const call of [...this.#calls]) {
+      for (const call of this.#calls.keys()) {
         if (call instanceof CallbackStream) call.abandon(cause);
         else call.end(cause);
       }
@@ -534,7 +535,7 @@ export class Connection {
     this.#onClose = undefined;
     this.#closeCause ??= cause;
     this.#closeChannel();
-    for (const call of [...this.#calls]) if (call instanceof CallbackStream) call.abandon(cause);
+    for (const call of this.#calls.keys()) if (call instanceof CallbackStream) call.abandon(cause);
   }
 
   /** Closes the connection because the client is closing. Open calls fail. */
@@ -556,7 +557,7 @@ export class Connection {
     this.#reportClose();
     // Shared, because a proxy may close many connections during one burst, and each error captures a stack trace.
     const notSent = this.#notSent();
-    for (const call of [...this.#calls]) if (call.isWaiting) call.end(notSent);
+    for (const call of this.#calls.keys()) if (call.isWaiting) call.end(notSent);
   }
 
   #reportClose(): void {
@@ -579,7 +580,7 @@ export class Connection {
   }
 
   #add(call: OpenCall): void {
-    this.#calls.add(call);
+    this.#calls.set(call);
     if (this.#watchdog !== undefined) return;
     // Liveness is checked only while calls are open. Data that arrived earlier does not count.
     this.#quietSinceMs = this.clock.nowMs();
@@ -627,7 +628,7 @@ export class Connection {
 
   /** Calls leave their queues roughly in order, so the first that was sent is taken for the oldest. */
   #hasCallSentBefore(timeMs: number): boolean {
-    for (const { sentMs = Infinity } of this.#calls) if (sentMs !== Infinity) return sentMs <= timeMs;
+    for (const { sentMs = Infinity } of this.#calls.keys()) if (sentMs !== Infinity) return sentMs <= timeMs;
     return false;
   }
 }
