@@ -1,7 +1,7 @@
 // The methods shared by mutexes, both sides of a read-write lock, and semaphores.
 
 import type { CallOptions, Client } from "../../sdk/index.ts";
-import { checkCallOptions, checkType } from "../../sdk/internal/options.ts";
+import { callOptionNames, checkOptions, checkType } from "../../sdk/internal/options.ts";
 import { warn } from "../../sdk/internal/warn.ts";
 import { slowRunMs } from "../internal/run-monitor.ts";
 import { acquire, type Claim, tryAcquire } from "../ownership/acquire.ts";
@@ -57,7 +57,7 @@ export abstract class Lockable {
    * @throws {QuorateError} `REMOVED` if another client deleted the waiter's key.
    */
   async acquire(options: CallOptions = {}): Promise<HeldLock> {
-    checkCallOptions(options, []);
+    checkOptions(options, callOptionNames);
     const claim = this.claim();
     const warning =
       options.timeout === undefined
@@ -95,7 +95,7 @@ export abstract class Lockable {
   async runExclusive<T>(body: (lock: HeldLock) => Promise<T> | T, options: CallOptions = {}): Promise<T> {
     checkType(body, "function", "callback");
     const lock = await this.acquire(options);
-    return runOwning([lock], () => body(lock));
+    return await runOwning([lock], () => body(lock));
   }
 }
 

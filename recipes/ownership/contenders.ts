@@ -65,14 +65,15 @@ export type HolderInfo = NonNullable<LockContender["info"]>;
 /** Returns the value of a lock key. Other clients store an empty value and ignore this one. `details` are further fields. */
 export function describeHolder(client: Client, label: string | undefined, details?: object): string {
   // Reading the host name and formatting the time are slow, so the acquisitions of one millisecond share them.
-  const cached = sharedState(client, "holder", () => ({ wallMs: Number.NaN, host: "", since: "" }));
+  const cached = sharedState(client, "holder", () => ({ wallMs: Number.NaN, fields: {}, value: "" }));
   const wallMs = client.clock.wallMs();
   if (cached.wallMs !== wallMs) {
     cached.wallMs = wallMs;
-    cached.host = hostname();
-    cached.since = new Date(wallMs).toISOString();
+    cached.fields = { host: hostname(), pid: process.pid, since: new Date(wallMs).toISOString() };
+    cached.value = JSON.stringify(cached.fields);
   }
-  return JSON.stringify({ host: cached.host, pid: process.pid, since: cached.since, label, ...details });
+  if (label === undefined && details === undefined) return cached.value;
+  return JSON.stringify(Object.assign({}, cached.fields, { label }, details));
 }
 
 /**

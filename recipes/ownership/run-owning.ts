@@ -1,43 +1,31 @@
 // Runs a function while holding locks or a leadership.
 
+import type { Guard } from "../../sdk/internal/guarded-work.ts";
 import { warn } from "../../sdk/internal/warn.ts";
 import { reasonOf, unconfirmedError, withUnknownOutcome } from "../errors.ts";
 import type { Ownership } from "./ownership.ts";
 
-/** Runs `body`, releases all of `owned`, and rejects if `body` failed or one of them was lost. */
-export async function runOwning<T>(owned: readonly Ownership[], body: () => Promise<T> | T): Promise<T> {
-  let hasStarted = false;
-  const guardFrom = (index: number): Promise<T> => {
-    if (index < owned.length) return owned[index]!.runGuarded(() => guardFrom(index + 1));
-    for (const one of owned) one.throwIfLost();
-    hasStarted = true;
-    return runAndRelease(owned, body);
-  };
-  try {
-    return await guardFrom(0);
-  } finally {
-    if (!hasStarted) await Promise.all(owned.map(releaseOrWarn));
-  }
-}
-
-/** Releases what a failed call has acquired. Returns `error`, with an unknown outcome if a key may be left. */
-export async function releaseAfter(error: unknown, owned: readonly Ownership[]): Promise<unknown> {
-  const releases = await Promise.allSettled(owned.map((one) => one.release()));
-  const failure = releases.find((release) => release.status === "rejected");
-  return failure === undefined ? error : unconfirmedError(error, reasonOf(failure.reason));
-}
-
-/** The key of a failed release is deleted in the background, or expires with its session. */
-const releaseOrWarn = (owned: Ownership): Promise<void> =>
-  owned.release().catch((error: unknown) => warnOf(owned, `failed to release ${owned.name}`, error));
-
 /**
- * Rejects with one error, so that callers can tell by its class what to do: a loss comes first, and then the error of
- * `body`. Any other failure becomes a warning.
+ * Runs `body` and releases all of `owned`. Rejects with one error, so that callers can tell by its class what to do: a
+ * loss comes first, and then the error of `body`. Any other failure becomes a warning.
  */
-async function runAndRelease<T>(owned: readonly Ownership[], body: () => Promise<T> | T): Promise<T> {
-  const [result] = await Promise.allSettled([(async () => body())()]);
-  await Promise.all(owned.map(releaseOrWarn));
+export async function runOwning<T>(owned: readonly Ownership[], body: () => Promise<T> | T): Promise<T> {
+  const guards: Guard[] = [];
+  let result: PromiseSettledResult<T>;
+  try {
+    for (const one of owned) guards.push(one.guard());
+    for (const one of owned) one.throwIfLost();
+    // The releases run outside these scopes, which slow down all promises of the process before Node.js 24.
+    const run = guards.reduceRight<typeof body>((inner, guard) => () => guard.enter(inner), body);
+    try {
+      result = { status: "fulfilled", value: await run() };
+    } catch (reason) {
+      result = { status: "rejected", reason };
+    }
+  } finally {
+    for (const release of owned.map(releaseOrWarn)) await release;
+    for (const guard of guards) guard.end();
+  }
   const ended = owned.find(({ state }) => state === "lost");
   if (ended !== undefined) {
     if (result.status === "rejected" && !owned.some(({ lost }) => isEcho(result.reason, lost!))) {
@@ -49,6 +37,17 @@ async function runAndRelease<T>(owned: readonly Ownership[], body: () => Promise
   if (result.status === "rejected") throw result.reason;
   return result.value;
 }
+
+/** Releases what a failed call has acquired. Returns `error`, with an unknown outcome if a key may be left. */
+export async function releaseAfter(error: unknown, owned: readonly Ownership[]): Promise<unknown> {
+  const releases = await Promise.allSettled(owned.map((one) => one.release()));
+  const failure = releases.find((release) => release.status === "rejected");
+  return failure === undefined ? error : unconfirmedError(error, reasonOf(failure.reason));
+}
+
+/** The key of a failed release is deleted in the background, or expires with its session. */
+const releaseOrWarn = (owned: Ownership): Promise<void> =>
+  owned.startRelease().catch((error: unknown) => warnOf(owned, `failed to release ${owned.name}`, error));
 
 function warnOf({ session }: Ownership, subject: string, cause: unknown): void {
   warn(session.client, "QuorateLockWarning", `${subject}: ${reasonOf(cause)}`, cause);

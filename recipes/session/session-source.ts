@@ -97,7 +97,7 @@ export class SessionSource implements Sessions {
  */
 const sourcesOf = (client: Client) => sharedState(client, "sessions", () => new Map<string, SessionSource>());
 
-function sharedSource(client: Client, options: SessionOptions = {}): SessionSource {
+function sharedSource(client: Client, options: SessionOptions): SessionSource {
   checkOptions(options, sessionOptionNames, "session");
   const wanted = Object.values(client.lease.sessionTimesOf(withClientDefaults(client, options))).join("/");
   const sources = sourcesOf(client);
@@ -105,6 +105,8 @@ function sharedSource(client: Client, options: SessionOptions = {}): SessionSour
   sources.set(wanted, source);
   return source;
 }
+
+const defaultSource = (client: Client) => sharedState(client, "default session", () => sharedSource(client, {}));
 
 /**
  * Returns the client's default session; see {@link ClientOptions.session}. It is opened on first use, replaced on the next
@@ -117,7 +119,7 @@ function sharedSource(client: Client, options: SessionOptions = {}): SessionSour
 export async function defaultSession(client: Client, options: CallOptions = {}): Promise<Session> {
   checkClient(client);
   return waitForCluster(client, "the default session", options, ({ signal, onError }) =>
-    sharedSource(client).get(signal, onError),
+    defaultSource(client).get(signal, onError),
   );
 }
 
@@ -125,7 +127,7 @@ export async function defaultSession(client: Client, options: CallOptions = {}):
 export function sessionsOf(client: Client, choice: SessionInit | undefined): Sessions {
   checkClient(client);
   checkSameVersion(choice, "session");
-  if (choice === undefined) return sharedSource(client);
+  if (choice === undefined) return defaultSource(client);
   if (!(choice instanceof Session)) return sharedSource(client, choice);
   return {
     client,

@@ -42,6 +42,8 @@ const synonyms = new Map<string, readonly string[]>(
 
 /** These have no keys, so they would pass for empty options. */
 const mistakenTypes = [AbortSignal, AbortController, Promise, Array];
+const isMistaken = (options: object): boolean =>
+  options.constructor !== Object && mistakenTypes.some((type) => options instanceof type);
 
 /**
  * Rejects unknown options, and suggests the name that was probably meant. Checks the values of the common options.
@@ -54,7 +56,7 @@ const mistakenTypes = [AbortSignal, AbortController, Promise, Array];
 export function checkOptions(options: object | undefined, known: readonly string[], subject?: string): void {
   if (options === undefined) return;
   const prefix = subject === undefined ? "" : `${subject} `;
-  if (typeof options !== "object" || options === null || mistakenTypes.some((type) => options instanceof type)) {
+  if (typeof options !== "object" || options === null || isMistaken(options)) {
     // A string is not quoted, because it may be a password or a private key.
     const value = typeof options === "string" ? "a string" : String(options);
     const got = options instanceof AbortSignal ? "an AbortSignal; pass it as { signal }" : value;

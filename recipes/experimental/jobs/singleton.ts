@@ -218,7 +218,8 @@ export class Singleton
       }
     };
     try {
-      await leadership.runGuarded(run, { label: `job ${this.name}`, interrupt: deadlineSignal.abort });
+      const guard = leadership.guard({ label: `job ${this.name}`, interrupt: deadlineSignal.abort });
+      await guard.enter(run).finally(guard.end);
       return deadlineSignal.signal.aborted;
     } finally {
       for (const remove of listeners) remove();

@@ -103,12 +103,13 @@ export class ShardRun {
    *
    * @throws {ClosedError} The client or the service is closing. `task` was not called.
    */
-  run(task: (shard: ShardContext) => unknown, { warn, onStuck, onFailure }: RunListeners): Promise<void> {
+  async run(task: (shard: ShardContext) => unknown, { warn, onStuck, onFailure }: RunListeners): Promise<void> {
     const { client, id: leaseId, ended } = this.session;
     const { signal } = this.context;
     const { label } = this;
     const callback = { label, leaseId, isLeadership: true, isJob: true, interrupt: () => this.stop("closing") };
-    return client.work.run(callback, async () => {
+    const guard = client.work.guard(callback);
+    const runTask = async (): Promise<void> => {
       using monitor = new RunMonitor({
         clock: client.clock,
         kind: "shard",
@@ -135,7 +136,8 @@ export class ShardRun {
         for (const remove of listeners) remove();
         this.#end("released");
       }
-    });
+    };
+    await guard.enter(runTask).finally(guard.end);
   }
 
   /** Runs `callback` as part of the task. Only valid while the signal has not aborted. */
