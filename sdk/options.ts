@@ -158,8 +158,7 @@ export interface ClientOptions {
   /**
    * Whether key-value and lease calls share one gRPC stream if the member offers that, which takes a fraction of the CPU
    * time. Each call keeps its own timeout, error and outcome. On etcd and through a gRPC proxy, concurrent gets share a
-   * read-only txn instead. With `false`, each call has its own stream. Default: `true`, unless
-   * OpenTelemetry or dd-trace has instrumented grpc-js, because they cannot see calls that share a stream.
+   * read-only txn instead. With `false`, each call has its own stream. Default: `true`.
    */
   readonly pipeline?: boolean | undefined;
   /**

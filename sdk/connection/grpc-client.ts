@@ -1,8 +1,8 @@
-// Makes calls on a channel through nice-grpc and the user's middleware. Messages are passed in and out as bytes, and
-// every error becomes a CallFailure. This module and dialer.ts load the gRPC packages, so they are imported on demand.
+// Makes calls on a channel. Streams, and all calls if there is middleware, go through nice-grpc. Messages are passed in and
+// out as bytes, and every error becomes a CallFailure. This module loads the gRPC packages, so it is imported on demand.
+import type { StatusObject } from "@grpc/grpc-js";
 import {
   type CallOptions,
-  type Channel,
   type ClientMiddleware,
   createClientFactory,
   ClientError as GrpcError,
@@ -20,13 +20,13 @@ import {
   type UnaryRequest,
 } from "../internal/transport.ts";
 import type { Address } from "./address.ts";
+import { ackHeader, type CallObserver, ChannelCaller, withCode } from "./channel-caller.ts";
 import type { ConnectionOptions, MessageTypes } from "./connection-options.ts";
 import { type Dialed, dial } from "./dialer.ts";
 import { GetBatcher } from "./get-batcher.ts";
-import { CallFailure, classifyStatus, grpcStatus, LocalFailure, ProxyFailure } from "./grpc-status.ts";
+import { CallFailure, grpcStatus, LocalFailure, ProxyFailure } from "./grpc-status.ts";
 import { maxPipelineMessageBytes, Pipeline, pipelinePath } from "./pipeline.ts";
 import { readTls } from "./tls-source.ts";
-import { bypassTracers, isTraced } from "./untraced-call.ts";
 
 export async function connect(
   address: Address,
@@ -39,18 +39,17 @@ export async function connect(
 
 /** What happened to one call below the middleware, which may call `next` any number of times and replace errors. */
 interface CallRecord {
-  readonly url: string;
-  readonly areRefusalsDefinite: Dialed["areRefusalsDefinite"];
+  /** Makes an attempt of a unary call. */
+  readonly send?: (request: unknown, options: CallOptions) => Promise<unknown>;
+  readonly caller: ChannelCaller;
   attempts: number;
-  failure: CallFailure | undefined;
-  /** Offers an attempt to the pipeline. Resolves to the response, or to `undefined` if it needs a stream of its own. */
-  pipeline?: (request: unknown, options: CallOptions) => Promise<unknown>;
+  failure?: CallFailure;
   /** Middleware may retry with another signal, but the caller may have been told that nothing was sent. */
   isCanceled?: boolean;
-  /** The latest attempt that was offered to the pipeline. */
-  pipelined?: PendingCall<unknown>;
-  /** Called when an attempt gets a stream of its own, and with the response headers and trailers of that stream. */
-  readonly observer?: { onSent(): void; onMetadata(metadata: GrpcMetadata): void } | undefined;
+  /** The latest attempt of a unary call. */
+  latest?: PendingCall;
+  /** A response that middleware has not seen, because it could not be decoded. */
+  undecodable?: Uint8Array;
 }
 
 const recordOption = "quorateCallRecord";
@@ -61,9 +60,9 @@ type RecordOption = { readonly [recordOption]?: CallRecord };
  * npm may give that copy to nice-grpc, and the errors of our channel arrive unwrapped.
  */
 function toGrpcError(error: unknown, path: string): unknown {
-  const { code, details, metadata } = (error ?? {}) as { code?: unknown; details?: unknown; metadata?: unknown };
-  const isStatus = typeof code === "number" && typeof details === "string" && metadata !== undefined;
-  return isStatus ? new GrpcError(path, code, details) : error;
+  if (!["code", "details", "metadata"].every((name) => name in Object(error))) return error;
+  const { code, details } = withCode(error as StatusObject);
+  return new GrpcError(path, code, details);
 }
 
 const abortError = (): Error => new DOMException("The operation has been aborted", "AbortError");
@@ -73,72 +72,20 @@ const recorder: ClientMiddleware<RecordOption> = async function* (call, options)
   const record = options[recordOption];
   if (record === undefined) throw new Error("middleware must pass its options to call.next()");
   if (record.isCanceled) throw abortError();
+  record.attempts += 1;
+  if (record.send !== undefined) return (await record.send(call.request, options)) as never;
   let trailers: GrpcMetadata | undefined;
   const onTrailer = bindContext((received: GrpcMetadata): void => {
     trailers = received;
-    record.observer?.onMetadata(received);
     options.onTrailer?.(received);
   });
-  record.attempts += 1;
-  if (record.pipeline !== undefined) {
-    const response = await record.pipeline(call.request, options).catch((failure: unknown) => {
-      if (!(failure instanceof CallFailure)) throw failure;
-      if (options.signal?.aborted) throw abortError();
-      record.failure = failure;
-      options.onTrailer?.(GrpcMetadata());
-      throw new GrpcError(call.method.path, failure.status, failure.message);
-    });
-    if (response !== undefined) {
-      options.onHeader?.(GrpcMetadata());
-      options.onTrailer?.(GrpcMetadata());
-      return response as never;
-    }
-  }
-  const onHeader = (received: GrpcMetadata): void => {
-    record.observer?.onMetadata(received);
-    options.onHeader?.(received);
-  };
   try {
-    record.observer?.onSent();
-    return yield* call.next(call.request, { ...options, onHeader, onTrailer });
+    return yield* call.next(call.request, { ...options, onTrailer });
   } catch (thrown) {
     const error = toGrpcError(thrown, call.method.path);
-    if (error instanceof GrpcError) {
-      const hasServerTrailers = trailers?.get("content-type")?.startsWith("application/grpc") ?? false;
-      const { code, details } = error;
-      const isRefusalDefinite = record.areRefusalsDefinite;
-      const status = { code, details, hasServerTrailers, isRefusalDefinite, isStream: call.responseStream };
-      record.failure = classifyStatus(status, record.url);
-    }
+    if (error instanceof GrpcError) record.failure = record.caller.classify(error, trailers?.get("content-type"), true);
     throw error;
   }
-};
-
-/** Returns a view of `channel` that works around two gaps in how grpc-js handles malformed responses. */
-function withResponseChecks(channel: Channel, isStream: boolean): Channel {
-  const createCall: Channel["createCall"] = (...args) => {
-    const call = channel.createCall(...args);
-    const start = call.start.bind(call);
-    call.start = (metadata, listener) =>
-      start(metadata, {
-        onReceiveMetadata: (headers) => listener.onReceiveMetadata(headers),
-        onReceiveMessage(message) {
-          listener.onReceiveMessage(message);
-          // grpc-js reads only one message of a unary response, so a second one would hold back the status forever.
-          if (!isStream) call.startRead();
-        },
-        // grpc-js reports a message that it has no decompressor for as a status without a code or details.
-        onReceiveStatus: (status) =>
-          listener.onReceiveStatus(status.code === undefined ? { ...status, ...unsupportedEncoding } : status),
-      });
-    return call;
-  };
-  return Object.create(channel, { createCall: { value: createCall } });
-}
-
-const unsupportedEncoding = {
-  code: grpcStatus.internal,
-  details: "Response uses an unsupported grpc-encoding (supported: gzip, deflate)",
 };
 
 function failureOf({ attempts, failure }: CallRecord, error: unknown, isStream: boolean): CallFailure {
@@ -165,17 +112,12 @@ const maxStubs = 128;
 /** grpc-js is limited by the CPU long before this. More streams would only make each event loop iteration longer. */
 const maxStreamsWithoutPipeline = 512;
 
-/**
- * Asks a member to send the response headers early if the call is slow. A member that does so repeats the header in every
- * response (`server/transport/grpc/grpc-request.ts`).
- */
-const ackHeader = "quorate-ack-after";
-
 class GrpcClient implements Transport {
   readonly isDirect: boolean;
   readonly #dialed: Dialed;
   readonly #clock: Clock;
   readonly #url: string;
+  readonly #caller: ChannelCaller;
   readonly #middleware: readonly ClientMiddleware[];
   readonly #messageTypes: ConnectionOptions["messageTypes"];
   readonly #unaryStubs = new Map<string, Stub>();
@@ -183,14 +125,14 @@ class GrpcClient implements Transport {
   readonly #pipeline: Pipeline | undefined;
   readonly #batcher: GetBatcher | undefined;
   readonly #ackMetadata: Headers;
-  #hasAcks = false;
 
   constructor(dialed: Dialed, url: string, options: ConnectionOptions) {
     const { isDirect } = dialed;
-    const { clock, middleware = [], messageTypes, pipeline = !isTraced() } = options;
+    const { clock, middleware = [], messageTypes, pipeline = true } = options;
     this.#dialed = dialed;
     this.#clock = clock;
     this.#url = url;
+    this.#caller = new ChannelCaller(dialed, url, clock);
     this.#middleware = middleware;
     // Without middleware nothing reads the messages here, so they stay encoded.
     this.#messageTypes = middleware.length === 0 ? undefined : messageTypes;
@@ -200,7 +142,7 @@ class GrpcClient implements Transport {
     this.#pipeline = pipeline && isDirect ? this.#openPipeline(options) : undefined;
     // Middleware must see each get as the call that it is.
     if (pipeline && !isDirect && middleware.length === 0)
-      this.#batcher = new GetBatcher(this.#invoke, { nowMs: () => clock.nowMs(), nextTurn: nextIoTurn });
+      this.#batcher = new GetBatcher(this.#sendAlone, { nowMs: () => clock.nowMs(), nextTurn: nextIoTurn });
   }
 
   #openPipeline({ clock, channelOptions = {}, ...options }: ConnectionOptions): Pipeline | undefined {
@@ -254,63 +196,84 @@ class GrpcClient implements Transport {
 
   unary(request: UnaryRequest): PendingCall {
     if (request.isBatchable && this.#batcher !== undefined) return this.#batcher.get(request);
-    // With middleware, the innermost one offers each attempt to the pipeline.
-    if (this.#pipeline === undefined || this.#messageTypes !== undefined) return this.#invoke(request);
-    return this.#pipeline.unary(request, this.#invoke);
+    if (this.#middleware.length > 0) return this.#invoke(request);
+    return this.#pipeline?.unary(request, this.#sendAlone) ?? this.#sendAlone(request);
   }
 
-  /** Makes a call through nice-grpc. */
-  readonly #invoke = (request: UnaryRequest): PendingCall => {
+  readonly #sendAlone = (request: UnaryRequest): PendingCall =>
+    this.#caller.unary(request.path, request.message, Object.entries(this.#headersOf(request)));
+
+  /** The caller enforces the timeout, so grpc-js gets no deadline, and the header is set directly. */
+  #headersOf({ metadata, timeoutMs }: UnaryRequest): Headers {
+    return { ...metadata, ...this.#ackMetadata, "grpc-timeout": grpcTimeout(timeoutMs) };
+  }
+
+  /** Makes a call through the middleware. */
+  #invoke(request: UnaryRequest): PendingCall {
     const controller = new AbortController();
-    let sentMs: number | undefined;
-    const observer = {
-      onSent: (): void => {
-        sentMs = this.#clock.nowMs();
-      },
-      onMetadata: (metadata: GrpcMetadata): void => {
-        sentMs = undefined;
-        this.#hasAcks ||= metadata.has(ackHeader);
-      },
+    const record: CallRecord = {
+      send: (message, options) => this.#attempt(request, record, controller.signal, message, options),
+      caller: this.#caller,
+      attempts: 0,
     };
-    const record = this.#createRecord(observer);
     const cancel = (): "sent" | "unsent" => {
       controller.abort();
-      const progress = record.attempts === 1 ? (record.pipelined?.cancel() ?? "sent") : "sent";
       record.isCanceled = true;
-      return progress;
+      return record.attempts === 1 ? (record.latest?.cancel() ?? "sent") : "sent";
     };
-    const unacknowledgedSinceMs = (): number | undefined => (this.#hasAcks ? sentMs : undefined);
+    const unacknowledgedSinceMs = () => record.latest?.unacknowledgedSinceMs?.();
     return { response: this.#unary(request, record, controller.signal), cancel, unacknowledgedSinceMs };
-  };
+  }
 
   async #unary(request: UnaryRequest, record: CallRecord, signal: AbortSignal): Promise<Uint8Array> {
     const { types, invoke } = this.#stub(request.path, false);
-    const pipeline = this.#messageTypes === undefined ? undefined : this.#pipeline;
-    if (pipeline !== undefined) {
-      record.pipeline = async (message, options) => {
-        const metadata = pipelinedMetadataOf(options, request.timeoutMs);
-        if (metadata === undefined) return undefined;
-        const call = pipeline.unary({ ...request, message: types.request.encode(message).finish(), metadata }, decline);
-        record.pipelined = call;
-        const stops = [signal, options.signal].map((source) => onAbort(source, () => call.cancel()));
-        const response = await call.response.finally(() => {
-          for (const stop of stops) stop();
-        });
-        return response && types.response.decode(response);
-      };
+    try {
+      const options = { metadata: GrpcMetadata(this.#headersOf(request)), signal, [recordOption]: record };
+      return types.response.encode(await invoke(types.request.decode(request.message), options)).finish();
+    } catch (error) {
+      // The call has succeeded, and the caller reports the response as it does without middleware.
+      if (record.undecodable !== undefined) return record.undecodable;
+      throw failureOf(record, error, false);
+    }
+  }
+
+  /** Sends what the innermost middleware has passed on, in the same ways as a call without middleware. */
+  async #attempt(request: UnaryRequest, record: CallRecord, signal: AbortSignal, input: unknown, options: CallOptions) {
+    if (options.signal?.aborted) throw abortError();
+    const { path } = request;
+    const { types } = this.#stub(path, false);
+    const message = types.request.encode(input).finish();
+    let status: StatusObject | undefined;
+    const observer: CallObserver = {
+      onHeaders: bindContext((headers) => options.onHeader?.(GrpcMetadata(headers.toJSON()))),
+      onStatus(received) {
+        status = received;
+      },
+    };
+    const sendAlone = (): PendingCall => this.#caller.unary(path, message, headerListOf(options), observer);
+    const metadata = pipelinedMetadataOf(options, request.timeoutMs);
+    const call = (metadata && this.#pipeline?.unary({ ...request, message, metadata }, sendAlone)) ?? sendAlone();
+    record.latest = call;
+    const stops = [signal, options.signal].map((source) => onAbort(source, () => call.cancel()));
+    let response: Uint8Array;
+    try {
+      response = await call.response;
+      // A pipelined call has neither headers nor trailers.
+      if (status === undefined) options.onHeader?.(GrpcMetadata());
+    } catch (failure) {
+      if (!(failure instanceof CallFailure)) throw failure;
+      if (options.signal?.aborted) throw abortError();
+      record.failure = failure;
+      throw new GrpcError(path, status?.code ?? failure.status, status?.details ?? failure.message);
+    } finally {
+      for (const stop of stops) stop();
+      options.onTrailer?.(GrpcMetadata(status?.metadata.toJSON()));
     }
     try {
-      // nice-grpc has no deadline option, so the header is set directly.
-      const timeout = grpcTimeout(request.timeoutMs);
-      const metadata = GrpcMetadata({ ...request.metadata, ...this.#ackMetadata, "grpc-timeout": timeout });
-      const response = await invoke(types.request.decode(request.message), {
-        metadata,
-        signal,
-        [recordOption]: record,
-      });
-      return types.response.encode(response).finish();
+      return types.response.decode(response);
     } catch (error) {
-      throw failureOf(record, error, false);
+      record.undecodable = response;
+      throw new GrpcError(path, grpcStatus.internal, `failed to decode the response: ${(error as Error).message}`);
     }
   }
 
@@ -329,7 +292,7 @@ class GrpcClient implements Transport {
     callOptions: CallOptions,
     headers: Headers = {},
   ): AsyncGenerator<Uint8Array, void, undefined> {
-    const record = this.#createRecord();
+    const record: CallRecord = { caller: this.#caller, attempts: 0 };
     try {
       const options = { ...callOptions, metadata: GrpcMetadata(headers), [recordOption]: record };
       const responses = invoke(types === rawTypes ? messages : decodeEach(messages, types), options);
@@ -337,16 +300,6 @@ class GrpcClient implements Transport {
     } catch (error) {
       throw failureOf(record, error, true);
     }
-  }
-
-  #createRecord(observer?: CallRecord["observer"]): CallRecord {
-    return {
-      url: this.#url,
-      areRefusalsDefinite: this.#dialed.areRefusalsDefinite,
-      attempts: 0,
-      failure: undefined,
-      observer,
-    };
   }
 
   #stub(path: string, isStream: boolean): Stub {
@@ -369,18 +322,17 @@ class GrpcClient implements Transport {
       responseDeserialize: (bytes: Uint8Array) => types.response.decode(bytes),
       options: {},
     };
-    const channel = withResponseChecks(this.#dialed.channel, isStream);
-    const sender = isTraced() ? createClientFactory().use(bypassTracers(channel, types)) : createClientFactory();
     // nice-grpc runs the middleware that was added last first.
-    const factory = middleware.reduceRight((inner, next) => inner.use(next), sender.use(recorder));
-    return { types, invoke: factory.create({ method }, channel).method as Stub["invoke"] };
+    const factory = middleware.reduceRight((inner, next) => inner.use(next), createClientFactory().use(recorder));
+    return { types, invoke: factory.create({ method }, this.#dialed.channel).method as Stub["invoke"] };
   }
 }
 
 /** A lease must be bound to the client's own connection. */
 const bindPath = "/quoratepb.LeaseBinding/Bind";
 
-const decline = (): PendingCall<undefined> => ({ response: Promise.resolve(undefined), cancel: () => "sent" });
+const headerListOf = ({ metadata }: CallOptions) =>
+  [...(metadata ?? [])].flatMap(([name, values]) => values.map((value) => [name, value] as const));
 
 /** Returns the metadata that middleware has left, or `undefined` if a pipeline cannot carry it. */
 function pipelinedMetadataOf(options: CallOptions, timeoutMs: number): Headers | undefined {

@@ -133,7 +133,7 @@ export function adjustRequests(
   counts: ResponseCounts,
   onStream: (stream: ClientHttp2Stream) => void,
 ): void {
-  // dd-trace wraps the method of each session, which would add a second span to calls, and one to untraced calls.
+  // dd-trace wraps the method of each session, which would create a span for each periodic call.
   const request = (Object.getPrototypeOf(session) as ClientHttp2Session).request.bind(session);
   session.request = (headers, options) => {
     const stream = request(headers, options);

@@ -11,7 +11,7 @@ export function bindContext<Args extends unknown[], T>(callback: (...args: Args)
   return (...args) => resource.runInAsyncScope(callback, undefined, ...args);
 }
 
-/** Marks the work of {@link runDetached}. Only a traced process has the storage, which slows down promises before Node.js 24. */
+/** Marks the work of {@link runDetached}. Only `traceSpans` creates the storage, which slows down promises before Node.js 24. */
 export const detachedWork = sharedState(globalThis, "detached work", (): { storage?: AsyncLocalStorage<true> } => ({}));
 
 /**

@@ -18,8 +18,8 @@ export interface UnaryRequest {
 }
 
 /** A unary call. It takes no AbortSignal, because creating one costs more than a pipelined call. */
-export interface PendingCall<Response = Uint8Array> {
-  readonly response: Promise<Response>;
+export interface PendingCall {
+  readonly response: Promise<Uint8Array>;
   /**
    * May be set when the response arrives: the caller should resume only once it resolves. The call has already ended, so
    * a timeout or an abort in between does not make its outcome unknown.

@@ -53,7 +53,10 @@ async function scripted(slotCount = 2) {
     answer: (...results: Partial<PipelineResult>[]) => send({ results }),
     call(name: string, overrides: Partial<UnaryRequest> = {}) {
       const request = { path: "/put", message: Buffer.from(name), metadata: {}, timeoutMs: 1000, ...overrides };
-      const call = pipeline.unary(request, () => ({ response: Promise.resolve("unary"), cancel: () => "sent" }));
+      const call = pipeline.unary(request, () => ({
+        response: Promise.resolve(Buffer.from("unary")),
+        cancel: () => "sent",
+      }));
       call.response.then(
         (response) => (outcomes[name] = String(response)),
         ({ progress, status }: CallFailure) => (outcomes[name] = `${progress} ${status}`),

@@ -7,7 +7,7 @@ import {
   type ServerHttp2Session,
   type ServerHttp2Stream,
 } from "node:http2";
-import type { AddressInfo } from "node:net";
+import type { AddressInfo, Socket } from "node:net";
 import { type ResponseHeader, StatusResponse } from "../../proto/gen/etcdserverpb/rpc.ts";
 
 /** One call as the server sees it. */
@@ -94,10 +94,14 @@ export class ScriptedServer implements AsyncDisposable {
   revision = 100n;
 
   readonly #scheme: "http" | "https";
+  #lastSocket: Socket | undefined;
 
   private constructor(tls: { readonly key: string; readonly cert: string } | undefined) {
     this.#scheme = tls === undefined ? "http" : "https";
     this.#server = tls === undefined ? createServer() : createSecureServer(tls);
+    this.#server.on("connection", (socket: Socket) => {
+      this.#lastSocket = socket;
+    });
     this.#server.on("session", (session) => {
       this.#sessions.add(session);
       session.on("close", () => this.#sessions.delete(session));
@@ -160,6 +164,14 @@ export class ScriptedServer implements AsyncDisposable {
   /** Sends GOAWAY on every connection, promising to process nothing above `lastStreamId`. */
   goaway(code: number, lastStreamId: number): void {
     for (const session of this.#sessions) session.goaway(code, lastStreamId);
+  }
+
+  /** Sends RST_STREAM on the latest connection, which must be idle and without TLS. Node.js would end the response first. */
+  reset(streamId: number, code: number): void {
+    const frame = Buffer.from([0, 0, 4, 3, 0, 0, 0, 0, 0, 0, 0, 0, 0]);
+    frame.writeUInt32BE(streamId, 5);
+    frame.writeUInt32BE(code, 9);
+    this.#lastSocket!.write(frame);
   }
 
   /** Destroys all connections. */

@@ -1,14 +1,18 @@
 // The SDK on nice-grpc and grpc-js: middleware, channel options, proxies, OpenTelemetry, and how errors that grpc-js
 // generates itself are classified.
 import assert from "node:assert/strict";
+import { AsyncLocalStorage } from "node:async_hooks";
 import { once } from "node:events";
 import { createServer } from "node:http";
 import { constants } from "node:http2";
 import { type AddressInfo, connect as connectTcp, type Socket } from "node:net";
 import { type TestContext, test } from "node:test";
-import { type ClientMiddleware, Metadata } from "nice-grpc";
+import { inspect } from "node:util";
+import { ClientError, type ClientMiddleware, Metadata } from "nice-grpc";
 import { PutResponse } from "../../proto/gen/etcdserverpb/rpc.ts";
+import type { CallFailure } from "../../sdk/connection/grpc-status.ts";
 import { type ClientOptions, connect } from "../../sdk/index.ts";
+import { createDeferred } from "../../sdk/internal/abort.ts";
 import { repositoryRoot } from "../support/paths.ts";
 import { mustRun } from "../support/process.ts";
 import { waitFor } from "../support/wait.ts";
@@ -78,22 +82,28 @@ eachTarget((world) => {
     assert(messages.some((message) => (message as { created?: boolean }).created === true));
   });
 
-  test("OpenTelemetry's gRPC instrumentation produces a span only for the application's call", async () => {
+  test("OpenTelemetry's gRPC instrumentation leaves the pipeline on, and sees no unary call", async () => {
     const program = `
       const { GrpcInstrumentation } = await import("@opentelemetry/instrumentation-grpc");
       const otel = await import("@opentelemetry/sdk-trace-base");
       const { connect } = await import(${JSON.stringify(new URL("../../sdk/index.js", import.meta.url))});
-      const exporter = new otel.InMemorySpanExporter();
-      const provider = new otel.BasicTracerProvider({ spanProcessors: [new otel.SimpleSpanProcessor(exporter)] });
+      const started = [];
+      const provider = new otel.BasicTracerProvider({ spanProcessors: [{ onStart: ({ name }) => started.push(name), onEnd() {} }] });
       new GrpcInstrumentation().setTracerProvider(provider);
-      const client = await connect({ endpoints: process.argv[1], ...${JSON.stringify(lenientLiveness)} });
-      await client.kv.put("traced", "1");
-      await client.close();
-      await provider.forceFlush();
-      console.log(exporter.getFinishedSpans().map((span) => span.name).join("\\n"));`;
+      for (const middleware of [[], [(call, options) => call.next(call.request, options)]]) {
+        const client = await connect({ endpoints: process.argv[1], middleware, ...${JSON.stringify(lenientLiveness)} });
+        await client.kv.put("traced", "1");
+        await client.watch("traced").ready;
+        await client.close();
+      }
+      console.log(JSON.stringify(started));`;
     const args = ["--input-type=module", "-e", program, world.server.endpoint];
     const { stdout } = await mustRun(process.execPath, args, { cwd: repositoryRoot });
-    assert.equal(stdout, "grpc.etcdserverpb.KV/Put\n");
+    const streams = [
+      ...(world.target.name === "etcd" ? [] : ["grpc.quoratepb.Pipeline/Calls"]),
+      "grpc.etcdserverpb.Watch/Watch",
+    ];
+    assert.deepEqual(JSON.parse(stdout), [...streams, ...streams]);
   });
 });
 
@@ -191,6 +201,82 @@ test("a response with an unsupported grpc-encoding is reported as such", async (
     stream.write(Buffer.from([1, 0, 0, 0, 1, 0]));
   });
   await assert.rejects(client.kv.put("a", "1"), { outcome: "unknown", message: /unsupported grpc-encoding/ });
+});
+
+test("a stream with an unsupported grpc-encoding is reported as such", async (t) => {
+  const { server, client } = await scripted(t);
+  server.on("/stream", (call) => {
+    call.sendHeaders({ "grpc-encoding": "zstd" });
+    call.stream.write(Buffer.from([1, 0, 0, 0, 1, 0]));
+  });
+  const ended = createDeferred<CallFailure | undefined>();
+  const call = await client.raw.forwardStream("/stream", {}, { onMessage: () => undefined, onEnd: ended.resolve });
+  call.write(new Uint8Array(1));
+  assert.match(String(await ended.promise), /unsupported grpc-encoding/);
+});
+
+test("a token that is no valid header is rejected without being quoted", async () => {
+  await assert.rejects(connect({ endpoints: "a:1", token: "secret\n" }), (error: Error) => {
+    assert.match(error.message, /^invalid token/);
+    assert.doesNotMatch(inspect(error), /secret/);
+    return true;
+  });
+});
+
+test("middleware receives the headers, trailers and status of a unary call, in the caller's async context", async (t) => {
+  const storage = new AsyncLocalStorage<string>();
+  const seen: unknown[] = [];
+  const observing: ClientMiddleware = async function* (call, options) {
+    try {
+      return yield* call.next(call.request, {
+        ...options,
+        metadata: Metadata(options.metadata).set("x-bin", [Uint8Array.of(1), Uint8Array.of(2)]),
+        onHeader: (headers) => seen.push(headers.get("x-echo"), storage.getStore()),
+        onTrailer: (trailers) => seen.push(trailers.get("content-type"), storage.getStore()),
+      });
+    } catch (error) {
+      seen.push(error instanceof ClientError && [error.code, error.details]);
+      throw error;
+    }
+  };
+  const { server, client } = await scripted(t, { middleware: [onPut(observing)] });
+  server.on(putPath, (call) => {
+    call.sendHeaders({ "x-echo": String(call.metadata["x-bin"]) });
+    call.end(7, "denied");
+  });
+  await assert.rejects(
+    storage.run("caller", () => client.kv.put("a", "1")),
+    { code: "PERMISSION_DENIED" },
+  );
+  assert.deepEqual(seen, ["AQ==, Ag==", "caller", "application/grpc", "caller", [7, "denied"]]);
+});
+
+test("middleware can cancel a write with its own signal, before and after it is sent", async (t) => {
+  const controller = new AbortController();
+  const canceling: ClientMiddleware = (call, options) =>
+    call.next(call.request, { ...options, signal: controller.signal });
+  const { server, client, puts } = await scripted(t, { middleware: [onPut(canceling)] });
+  server.on(putPath, () => controller.abort());
+  await assert.rejects(client.kv.put("a", "1"), { outcome: "unknown", message: /has been aborted/ });
+  await assert.rejects(client.kv.put("a", "1"), { message: /has been aborted/ });
+  await client.maintenance.status();
+  assert.equal(puts(), 1);
+});
+
+test("a write that middleware delays until its connection has closed is sent once, on the next", async (t) => {
+  let wait: (() => Promise<unknown>) | undefined;
+  const delaying: ClientMiddleware = async function* (call, options) {
+    await wait?.();
+    return yield* call.next(call.request, options);
+  };
+  const { server, client, puts } = await scripted(t, { middleware: [onPut(delaying)] });
+  wait = async () => {
+    wait = undefined;
+    server.cut();
+    await waitFor("the connection has closed", () => client.inspect().endpoints[0]?.lastFailure !== undefined);
+  };
+  await client.kv.put("a", "1");
+  assert.equal(puts(), 1);
 });
 
 test("a second response to a unary call fails it without waiting for the timeout", async (t) => {

@@ -1,6 +1,8 @@
 // OpenTelemetry spans for calls and locks. The caller passes in the API module, because spans are exported only through
 // the copy that the program's exporters are registered with. Call spans follow the RPC semantic conventions.
 
+import { AsyncLocalStorage } from "node:async_hooks";
+import { detachedWork } from "../../../sdk/internal/async-context.ts";
 import { systemClock } from "../../../sdk/internal/clock.ts";
 import { checkOptions } from "../../../sdk/internal/options.ts";
 import type { CallDiagnostics } from "../../../sdk/internal.ts";
@@ -40,7 +42,7 @@ export interface OpenTelemetryModule {
 
 /**
  * Creates spans for calls to the cluster and to services, for waiting on locks and for holding them. Spans contain lock
- * and service names, but no keys, values or URLs.
+ * and service names, but no keys, values or URLs. Background calls, such as lock checks, create none.
  *
  * @param openTelemetry The `@opentelemetry/api` module, version 1.
  * @returns A subscription. Disposing of it stops tracing and ends the spans of locks that are still held.
@@ -54,7 +56,7 @@ export interface OpenTelemetryModule {
 export function traceSpans(
   openTelemetry: OpenTelemetryModule,
   options: {
-    /** Create spans only inside an active span, which omits background activity such as lock checks. Default: `false`. */
+    /** Create spans only inside an active span. Default: `false`. */
     readonly requireParentSpan?: boolean;
   } = {},
 ): Disposable {
@@ -62,6 +64,7 @@ export function traceSpans(
   const { trace, context, SpanKind, SpanStatusCode } = openTelemetry;
   const tracer = trace.getTracer("quorate");
   const held = new Map<string, Span>();
+  const detached = (detachedWork.storage ??= new AsyncLocalStorage());
 
   const start = (name: string, kind: number, startTime: number, attributes: Attributes): Span | undefined => {
     // Messages are published in the caller's async context, so the active span is the parent.
@@ -75,6 +78,7 @@ export function traceSpans(
   };
 
   const onCall = (call: CallDiagnostics): void => {
+    if (detached.getStore() && trace.getSpan(context.active() as never) === undefined) return;
     const endMs = systemClock.wallMs();
     const span = start(call.method.slice(1), SpanKind.CLIENT, endMs - call.durationMs, attributesOf(call));
     if (call.error !== undefined) fail(span, call.error);

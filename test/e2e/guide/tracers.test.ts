@@ -1,9 +1,11 @@
-// With the default auto-instrumentation of real tracers, an idle process creates no spans, and the application's calls do.
+// With the default auto-instrumentation of real tracers, an idle process creates no spans, the client keeps its pipeline or
+// its batches, and `traceSpans` puts each call into the trace of its caller.
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
+import { targets } from "../../support/server-under-test.ts";
 import { createProject, requiresNode22, runProject } from "./js-examples.ts";
 
-/** Each setup defines `inSpan`, and prints finished spans in the format of dd-trace's log exporter. */
+/** Each setup defines `api` and `inSpan`, and prints finished spans in the format of dd-trace's log exporter. */
 const tracers = {
   "@opentelemetry/auto-instrumentations-node@0.82.0": `
     const api = require("@opentelemetry/api");
@@ -19,6 +21,8 @@ const tracers = {
   "dd-trace@6.24.0": `
     process.env.DD_INSTRUMENTATION_TELEMETRY_ENABLED = process.env.DD_REMOTE_CONFIGURATION_ENABLED = "false";
     const tracer = require("dd-trace").init({ experimental: { exporter: "log" } });
+    new tracer.TracerProvider().register();
+    const api = require("@opentelemetry/api");
     const inSpan = (name, work) => tracer.trace(name, { childOf: null }, work);`,
 };
 
@@ -62,17 +66,22 @@ const programOf = (setup: string) => `
   const require = createRequire(import.meta.url);
   ${setup}
   const q = await import("quorate-client");
+  q.traceSpans(api);
   const { startTestServer } = await import("quorate/testing");
-  const server = await startTestServer();
-  server.setTime("2030-01-01T00:00:00Z");
-  const admin = await q.connect(server.clientOptions);
+  // etcd runs in real time, so its client probes more often.
+  const { ETCD } = process.env;
+  const server = ETCD ? undefined : await startTestServer();
+  server?.setTime("2030-01-01T00:00:00Z");
+  const clientOptions = server?.clientOptions ?? { endpoints: ETCD, liveness: { probeAfter: 500, deadAfter: "30s" } };
+  const admin = await q.connect(clientOptions);
   await admin.auth.users.add("root", "secret");
   await admin.auth.roles.add("root");
   await admin.auth.users.grantRole("root", "root");
   await admin.auth.enable();
   await admin.close();
-  const options = { ...server.clientOptions, credentials: { username: "root", password: "secret" } };
-  const [client, other] = [await q.connect(options), await q.connect(options)];
+  const options = { ...clientOptions, credentials: { username: "root", password: "secret" } };
+  const middleware = [(call, options) => call.next(call.request, options)];
+  const [client, other] = [await q.connect(options), await q.connect({ ...options, middleware })];
   const call = (name) => inSpan("application: " + name, () => client.kv.put("key", name));
   const untilClosed = (waiting) => waiting.catch((error) => { if (!isClosing) throw error; });
   let isClosing = false;
@@ -85,18 +94,23 @@ const programOf = (setup: string) => `
   };
   await call("first");
   ${Object.values(uses).join("\n")}
-  await server.advance("15s");
-  await period("idle", () => server.advance("130s"));
+  // These calls share a message or a txn.
+  await Promise.all([1, 2, 3].map((n) => inSpan("application: get " + n, () => client.kv.get("key"))));
+  await client.maintenance.status();
+  await inSpan("application: middleware", () => other.kv.put("key", "1"));
+  // The first renewal opens the stream for keepalives.
+  await (server?.advance("15s") ?? setTimeout(7000));
+  await period("idle", () => server?.advance("130s") ?? setTimeout(8000));
   // The restart invalidates the auth tokens.
   await period("reconnect", async () => {
-    await server.restart();
-    await server.advance("20s");
+    await server?.restart();
+    await server?.advance("20s");
   });
   await call("last");
   isClosing = true;
   await client.close();
   await other.close();
-  await server.close();`;
+  await server?.close();`;
 
 interface Span {
   readonly name: string;
@@ -113,47 +127,70 @@ function countByTitle(spans: readonly Span[]): Record<string, number> {
   return counts;
 }
 
+const applicationSpans = [
+  ...["add", "change listener", "first", "get 1", "get 2", "get 3", "health check", "last", "lock callback"],
+  ...["middleware", "queue handler", "singleton"],
+];
+
 describe("auto-instrumentation", { ...requiresNode22, concurrency: 2 }, () => {
+  const servers = targets();
   for (const [tracer, setup] of Object.entries(tracers)) {
-    test(`${tracer} traces the application's calls, and no background calls`, async (t) => {
-      const dir = await createProject(t, [tracer], programOf(setup));
-      const lines = (await runProject(dir)).stdout.split("\n").filter((line) => line.startsWith('{"traces"'));
-      const spans = lines.flatMap((line): Span[] => JSON.parse(line).traces.flat()).sort((a, b) => a.start - b.start);
-      const during = (period: string): Span[] => {
-        const begin = spans.findIndex(({ name }) => name === `begin ${period}`);
-        assert.notEqual(begin, -1);
-        return spans.slice(
-          begin + 1,
-          spans.findIndex(({ name }, index) => index > begin && name === "end"),
-        );
-      };
-      const hasCall = ({ trace_id }: Span) =>
-        spans.some((one) => one.trace_id === trace_id && /KV\//.test(titleOf(one)));
-      const traced = spans.filter((span) => span.name.startsWith("application: ") && hasCall(span));
-      assert.deepEqual(
-        {
-          idle: countByTitle(during("idle")),
-          // Tracers wrap every socket of the process.
-          reconnect: countByTitle(during("reconnect").filter(({ name }) => !/^(tcp.connect|dns.lookup)$/.test(name))),
-          atAnyTime: countByTitle(spans.filter((span) => /Watch|KeepAlive|Health|Pipeline/.test(titleOf(span)))),
-          traced: traced.map(({ name }) => name.replace("application: ", "")).sort(),
-        },
-        {
-          idle: {},
-          reconnect: {},
-          atAnyTime: {},
-          traced: [
-            "add",
-            "change listener",
-            "first",
-            "health check",
-            "last",
-            "lock callback",
-            "queue handler",
-            "singleton",
-          ],
-        },
-      );
+    describe(tracer, { concurrency: 1 }, () => {
+      for (const target of servers) {
+        test(`on ${target.name}, it traces the application's calls, and no background calls`, async (t) => {
+          const dir = await createProject(t, [tracer], programOf(setup));
+          const etcd = target.name === "etcd" ? await target.start() : undefined;
+          t.after(() => etcd?.dispose());
+          const { stdout } = await runProject(dir, { ETCD: etcd?.endpoint });
+          const lines = stdout.split("\n").filter((line) => line.startsWith('{"traces"'));
+          const spans = lines
+            .flatMap((line): Span[] => JSON.parse(line).traces.flat())
+            .sort((a, b) => a.start - b.start);
+          const during = (period: string): Span[] => {
+            const begin = spans.findIndex(({ name }) => name === `begin ${period}`);
+            assert.notEqual(begin, -1);
+            return spans.slice(
+              begin + 1,
+              spans.findIndex(({ name }, index) => index > begin && name === "end"),
+            );
+          };
+          const callsOf = ({ trace_id }: Span) =>
+            spans.filter((one) => one.trace_id === trace_id && /KV\//.test(titleOf(one)));
+          const application = spans.filter(({ name }) => name.startsWith("application: "));
+          const isStream = (span: Span): boolean =>
+            /Watch\/Watch|LeaseKeepAlive|Pipeline\/Calls|LeaseBinding\/Bind/.test(titleOf(span));
+          const isSocket = ({ name }: Span): boolean => /^(tcp.connect|dns.lookup)$/.test(name);
+          const traceIds = new Set(application.map(({ trace_id }) => trace_id));
+          assert.deepEqual(
+            {
+              idle: countByTitle(during("idle")),
+              // Tracers wrap every socket and every gRPC stream of the process.
+              reconnect: countByTitle(during("reconnect").filter((span) => !isSocket(span) && !isStream(span))),
+              probes: countByTitle(spans.filter((span) => /Health/.test(titleOf(span)))),
+              // A stream outlasts the caller that has caused it to open.
+              streamsOfCallers: countByTitle(spans.filter((span) => isStream(span) && traceIds.has(span.trace_id))),
+              hasPipeline: spans.some((span) => /Pipeline\/Calls/.test(titleOf(span))),
+              traced: application
+                .filter((span) => callsOf(span).length > 0)
+                .map(({ name }) => name)
+                .sort(),
+              // Adding to a new queue also creates it.
+              withManyCalls: application.filter((span) => callsOf(span).length > 1).map(({ name }) => name),
+              withoutParent: spans.filter((span) => /Maintenance\/Status/.test(titleOf(span))).length,
+            },
+            {
+              idle: {},
+              reconnect: {},
+              probes: {},
+              streamsOfCallers: {},
+              hasPipeline: target.name === "quorate",
+              traced: applicationSpans.map((name) => `application: ${name}`),
+              withManyCalls: ["application: add"],
+              withoutParent: 1,
+            },
+          );
+        });
+      }
     });
   }
 });
