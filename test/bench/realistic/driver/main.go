@@ -64,6 +64,7 @@ var steps = map[string]func() result{
 	"join":           join,
 	"write-steadily": writeSteadily,
 	"probe":          probe,
+	"slow-link":      slowLink,
 
 	"fleet-register":   fleetRegister,
 	"fleet-keep-alive": fleetKeepAlive,
