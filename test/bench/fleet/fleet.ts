@@ -24,12 +24,13 @@ less. Exits with 1 if this checkout loses a lease. Needs Linux, Go, and a file d
   --members N     default 1
   --secure        uses TLS and auth
   --stress        adds two busy processes, a deploy of all instances and a leader kill; needs --members 3
-  --runs N        default 5; the servers take turns, and medians are shown
+  --no-update     omits the phase in which every instance updates its record
+  --runs N        default 5; the servers take turns, and medians are shown, with this checkout's ratio to each other server
   --help
 `;
 
 const phases = [
-  { step: "fleet-register", title: "all connect and register" },
+  { step: "fleet-register", title: "all connect, register and watch" },
   { step: "fleet-keep-alive", title: "15 s of keepalives" },
   { step: "fleet-update", title: "every instance updates its record" },
   { step: "fleet-deploy", title: "every instance is replaced", isStress: true },
@@ -59,13 +60,18 @@ export async function runFleet(args: readonly string[], record?: Recorder): Prom
         for (const [row, figures] of measured) record?.({ mode, row, server: target.name }, figures);
       }
     }
-    const row = (title: string, digits: number, figureOf: (run: Run) => number, summarize = median): string[] => [
-      title,
-      ...[...samples.values()].map((runs) => summarize(runs.map(figureOf)).toFixed(digits)),
-    ];
+    const row = (title: string, digits: number, figureOf: (run: Run) => number, summarize = median): string[] => {
+      const figures = [...samples.values()].map((runs) => summarize(runs.map(figureOf)));
+      const ratios = figures.slice(1).map((other) => (other > 0 ? (figures[0]! / other).toFixed(2) : "-"));
+      return [title, ...figures.map((figure) => figure.toFixed(digits)), ...ratios];
+    };
     const highest = (name: string) => (run: Run) => Math.max(...[...run.values()].map((all) => all[name] ?? 0));
     const table = formatTable(
-      [{ title: `${options.processes} processes`, align: "left" }, ...targets.map(({ name }) => ({ title: name }))],
+      [
+        { title: `${options.processes} processes`, align: "left" },
+        ...targets.map(({ name }) => ({ title: name })),
+        ...targets.slice(1).map(({ name }) => ({ title: `ratio to ${name}` })),
+      ],
       [
         ...options.phases.flatMap(({ step, title }) => [
           row(`${title}: server CPU, s`, 2, (run) => run.get(step)!["cpuMs"]! / 1000),
@@ -106,14 +112,17 @@ async function measure(setup: Setup, options: Options): Promise<Run> {
 
 function parseFleetOptions(args: readonly string[]) {
   const [text, flag] = [{ type: "string" }, { type: "boolean" }] as const;
-  const values = parseFlags(args, { ...targetFlags, processes: text, members: text, secure: flag, stress: flag });
+  const flags = { processes: text, members: text, secure: flag, stress: flag, "no-update": flag };
+  const values = parseFlags(args, { ...targetFlags, ...flags });
   const members = numberOf("members", values.members ?? "1", 1);
   if (values.stress && members < 3) throw new UsageError("--stress kills a member, so it needs --members 3 or more");
   return {
     ...values,
     targets: targetsOf(values),
     mode: values.secure ? ("secure" as const) : ("plain" as const),
-    phases: phases.filter(({ isStress }) => values.stress || !isStress),
+    phases: phases
+      .filter(({ isStress }) => values.stress || !isStress)
+      .filter(({ step }) => !values["no-update"] || step !== "fleet-update"),
     processes: numberOf("processes", values.processes ?? "5000", 1),
     members,
     runs: numberOf("runs", values.runs ?? "5", 1),
