@@ -332,12 +332,6 @@ export class Lessor {
         this.#rank(end);
         continue;
       }
-      // A client has revoked the lease, and its keys are still being deleted. A second revoke could be applied after a
-      // new grant of the same ID, and revoke that lease.
-      if (!this.#options.leases.has(end.id)) {
-        this.#forget(end);
-        continue;
-      }
       if (this.#renewals.has(end.id)) {
         end.endMs = nowMs + checkMs;
         this.#rank(end);

@@ -535,6 +535,15 @@ export class Replica {
   }
 
   /**
+   * Resolves once no command is partially applied, which includes removing the rows of an incremental delete.
+   *
+   * @throws ReplicaError `stopped`
+   */
+  waitForCommandBoundary(): Promise<void> {
+    return this.#applyLoop.settle();
+  }
+
+  /**
    * Call before a serializable read. Only checks that the replica is running.
    *
    * @throws ReplicaError `stopped`

@@ -156,7 +156,7 @@ export class IncrementalDelete {
   readonly hasKeysUnder = (prefix: ByteString): boolean => {
     const { mvcc, leases } = this.#state;
     if (typeof this.#target === "bigint")
-      return leases.hasKeyIn(this.#target, [{ kind: "interval", from: prefix, to: endOfPrefix(prefix) }]);
+      return leases.hasRowIn(this.#target, [{ kind: "interval", from: prefix, to: endOfPrefix(prefix) }]);
     const [overlap] = disjointWithin(prefix, [this.#target.range]);
     return overlap !== undefined && mvcc.tryStoredIn({ kind: "interval", ...overlap }, 1)?.length !== 0;
   };

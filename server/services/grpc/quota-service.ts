@@ -64,6 +64,8 @@ export function createQuotaService(options: QuotaServiceOptions): BoundService {
     }),
     quotaList: interceptor.unary(path("QuotaList"), async (_request, _context, caller) => {
       await replica.readBarrier();
+      // The usage includes the keys of an acknowledged revoke until they are removed.
+      await replica.waitForCommandBoundary();
       const granted = restrictionsOf(caller);
       const mayRead = (from: ByteString): boolean =>
         granted?.readable.cover({ kind: "interval", from: from || "\0", to: endOfPrefix(from) }) ?? true;

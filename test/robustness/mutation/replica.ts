@@ -125,6 +125,13 @@ export const replicaMutants: readonly Mutant[] = [
     broken: "",
   },
   {
+    name: "replica/revoke-reports-old-revision",
+    description: "A large revoke is acknowledged with the revision before it.",
+    file: "server/core/replica/apply-loop.ts",
+    line: "revision: machine.mvcc.currentRevision };",
+    broken: "revision: machine.mvcc.currentRevision - 1 };",
+  },
+  {
     name: "replica/forwarded-outlive-snapshot",
     description: "A proposal that a snapshot may contain is treated as lost and proposed again.",
     file: "server/core/replica/proposals/forwarded.ts",

@@ -164,6 +164,13 @@ export const stateMutants: readonly Mutant[] = [
     broken: "return true;",
   },
   {
+    name: "state/auth-revoked-keys-count",
+    description: "The keys of a revoked lease affect authorization until an incremental delete has removed them.",
+    file: "server/core/state/lease/lease-store.ts",
+    line: "return this.has(id) && this.hasRowIn(id, intervals);",
+    broken: "return this.hasRowIn(id, intervals);",
+  },
+  {
     name: "state/foreign-lease-revoked",
     description: "A user can revoke another user's lease.",
     file: "server/core/state/auth/authorize.ts",

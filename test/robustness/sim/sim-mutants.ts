@@ -66,6 +66,7 @@ const rows: { readonly [name: string]: string | readonly [row: string, favourite
   "replica/heartbeats-behind-entries": "L1",
   "replica/forwarded-again-early": "X1",
   "replica/deletion-made-again": ["X1", "churn-leaders"],
+  "replica/revoke-reports-old-revision": "X1",
   "replica/forwarded-outlive-snapshot": "X1",
   "replica/snapshot-keeps-queue": ["P1", "stall-in-flush"],
   "replica/snapshot-loaded-early": "P4",

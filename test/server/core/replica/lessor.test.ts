@@ -221,22 +221,6 @@ test("a lease with a pending revoke is neither renewed nor revoked again", async
   assert.equal(scene.leases.size, 0);
 });
 
-test("a lease that expires while its keys are being deleted is not revoked again", async () => {
-  const scene = new Scene();
-  scene.lead(1);
-  scene.grant(1n, 10);
-  await scene.clock.advance(10_000);
-  // A client revokes the lease; the lessor is notified only after all keys are deleted.
-  scene.leases.remove(1n);
-  await scene.clock.advance(5000);
-  assert.equal(scene.proposed, 0);
-  scene.lessor.onResult({ kind: "lease-revoke", id: 1n, revision: 1 });
-  scene.grant(1n, 10);
-  const grantedMs = scene.clock.nowMs();
-  await scene.clock.advance(20_000);
-  assert.equal(scene.lifeMs(grantedMs), 11_000);
-});
-
 test("after a revoke times out, the lease cannot be renewed until the leader changes", async () => {
   const scene = new Scene();
   scene.lead(1);

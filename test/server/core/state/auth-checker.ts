@@ -100,7 +100,26 @@ export class AuthChecker {
     const isRejected = result.kind === "rejected" && result.error.code === "permission-denied";
     assert.equal(isRejected, !isAllowed, what());
     for (const id of leases) {
-      if (!this.#machine.leases.has(id)) this.#grant(id);
+      if (this.#machine.leases.has(id)) continue;
+      this.#checkRevoked(id);
+      this.#grant(id);
+    }
+  }
+
+  /** A revoke is acknowledged before the slow machine has removed its keys, so they must not affect any decision. */
+  #checkRevoked(id: bigint): void {
+    const requests: AccessRequest[] = [
+      { kind: "lease-renew", id },
+      { kind: "lease-keys", id },
+      { kind: "lease-revoke", id, expiry: undefined },
+      { ...this.#put(), lease: id },
+    ];
+    for (const user of users) {
+      const rights = this.#machine.auth.permissionsOf(user)!;
+      for (const request of requests) {
+        const expected = allows(this.#machine, rights, request);
+        assert.equal(allows(this.#slow, rights, request), expected, `${user}: ${show(request)}`);
+      }
     }
   }
 

@@ -43,6 +43,7 @@ const names = [
   "state/auth-not-reloaded",
   "state/auth-apply-unchecked",
   "state/auth-lease-keys-vanish",
+  "state/auth-revoked-keys-count",
   "state/auth-ranges-apart",
   "state/foreign-lease-revoked",
   "state/lease-owner-locked-out",
