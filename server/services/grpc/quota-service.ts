@@ -29,18 +29,18 @@ const path = (method: string): string => `/${QuotaDefinition.fullName}/${method}
 /** Keys per page of TopPrefixes. A page is read synchronously, and costs about as much as the first step of a Range. */
 const topPageKeys = 1000;
 
+/** Returns the caller's permissions, or undefined if it may see everything. */
+function restrictionsOf({ machine }: Replica, caller: Caller): UserPermissions | undefined {
+  // The user may have been deleted, or auth enabled, since the call was admitted.
+  caller.check("user");
+  if (!machine.auth.isEnabled || caller.principal === undefined) return undefined;
+  const permissions = machine.auth.permissionsOf(caller.principal);
+  return permissions?.isRoot === true ? undefined : permissions;
+}
+
 export function createQuotaService(options: QuotaServiceOptions): BoundService {
   const { replica, header, interceptor, quotaMonitor, listUsers, clock } = options;
   const { machine } = replica;
-
-  /** Returns the caller's permissions, or undefined if it may see everything. */
-  function restrictionsOf(caller: Caller): UserPermissions | undefined {
-    // The user may have been deleted, or auth enabled, since the call was admitted.
-    caller.check("user");
-    if (!machine.auth.isEnabled || caller.principal === undefined) return undefined;
-    const permissions = machine.auth.permissionsOf(caller.principal);
-    return permissions?.isRoot === true ? undefined : permissions;
-  }
 
   return bindService(QuotaDefinition, {
     quotaSet: interceptor.unary(path("QuotaSet"), async (request, _context, { principal }) => {
@@ -66,7 +66,7 @@ export function createQuotaService(options: QuotaServiceOptions): BoundService {
       await replica.readBarrier();
       // The usage includes the keys of an acknowledged revoke until they are removed.
       await replica.waitForCommandBoundary();
-      const granted = restrictionsOf(caller);
+      const granted = restrictionsOf(replica, caller);
       const mayRead = (from: ByteString): boolean =>
         granted?.readable.cover({ kind: "interval", from: from || "\0", to: endOfPrefix(from) }) ?? true;
       const quotas = machine.quotas.list().filter(({ prefix }) => mayRead(prefix));
@@ -110,7 +110,7 @@ export function createQuotaService(options: QuotaServiceOptions): BoundService {
       };
     }),
     topClients: interceptor.unary(path("TopClients"), async (_request, _context, caller) => {
-      const granted = restrictionsOf(caller);
+      const granted = restrictionsOf(replica, caller);
       const isVisible = ({ user }: { user: ByteString }): boolean => (granted?.user.name ?? user) === user;
       const records = quotaMonitor.clients
         .list()
