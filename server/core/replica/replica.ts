@@ -534,11 +534,7 @@ export class Replica {
     return this.#leadership.barrier();
   }
 
-  /**
-   * Resolves once no command is partially applied, which includes removing the rows of an incremental delete.
-   *
-   * @throws ReplicaError `stopped`
-   */
+  /** See {@link ApplyLoop.settle}. */
   waitForCommandBoundary(): Promise<void> {
     return this.#applyLoop.settle();
   }
