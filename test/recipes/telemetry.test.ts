@@ -23,6 +23,7 @@ import {
 import { connect, QuorateError } from "../../sdk/index.ts";
 import { rejection } from "../sdk/harness.ts";
 import { repositoryRoot } from "../support/paths.ts";
+import { mustRun } from "../support/process.ts";
 import { waitFor } from "../support/wait.ts";
 import { callUnary, deadAddress, inOrder, ledgerDefinition, registerAll, startGrpc, startHttp } from "./backends.ts";
 import { eachTarget, keysBelow } from "./support.ts";
@@ -222,6 +223,27 @@ eachTarget(
       const msOf = ([seconds, nanoseconds]: openTelemetry.HrTime): number => seconds * 1000 + nanoseconds / 1e6;
       assert(msOf(waiting.endTime) <= msOf(holding!.startTime));
       assert(msOf(holding!.startTime) <= msOf(put.endTime) && msOf(put.endTime) <= msOf(holding!.endTime));
+    });
+
+    test("background calls create no spans, even if the package was loaded inside a span", async () => {
+      const entryPoint = new URL("../../recipes/everything.js", import.meta.url);
+      const program = `
+        import { AsyncLocalStorage } from "node:async_hooks";
+        import * as api from "@opentelemetry/api";
+        const spans = new AsyncLocalStorage();
+        const startSpan = (name) => console.log(name);
+        const trace = { getTracer: () => ({ startSpan }), getSpan: () => spans.getStore() };
+        const q = await spans.run({}, () => import("${entryPoint}"));
+        q.traceSpans({ ...api, trace });
+        const client = await q.connect("${world.server.endpoint}");
+        // This opens the default session in the background.
+        await new q.Mutex(client, "${world.prefix()}lock").runExclusive(() => client.kv.get("key"));
+        await client.close();`;
+      const { stdout } = await mustRun(process.execPath, ["--input-type=module", "-e", program], {
+        cwd: repositoryRoot,
+      });
+      assert.match(stdout, /KV\/Range/);
+      assert.doesNotMatch(stdout, /LeaseGrant/);
     });
 
     test("calls by service name have metrics, and spans under the caller's span", async () => {

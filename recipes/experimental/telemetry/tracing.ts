@@ -2,7 +2,7 @@
 // the copy that the program's exporters are registered with. Call spans follow the RPC semantic conventions.
 
 import { AsyncLocalStorage } from "node:async_hooks";
-import { detachedWork } from "../../../sdk/internal/async-context.ts";
+import { detachedWork, runDetached } from "../../../sdk/internal/async-context.ts";
 import { systemClock } from "../../../sdk/internal/clock.ts";
 import { checkOptions } from "../../../sdk/internal/options.ts";
 import type { CallDiagnostics } from "../../../sdk/internal.ts";
@@ -42,7 +42,8 @@ export interface OpenTelemetryModule {
 
 /**
  * Creates spans for calls to the cluster and to services, for waiting on locks and for holding them. Spans contain lock
- * and service names, but no keys, values or URLs. Background calls, such as lock checks, create none.
+ * and service names, but no keys, values or URLs. Background calls, such as lock checks, create none, unless they
+ * belong to work that started before this call.
  *
  * @param openTelemetry The `@opentelemetry/api` module, version 1.
  * @returns A subscription. Disposing of it stops tracing and ends the spans of locks that are still held.
@@ -65,6 +66,9 @@ export function traceSpans(
   const tracer = trace.getTracer("quorate");
   const held = new Map<string, Span>();
   const detached = (detachedWork.storage ??= new AsyncLocalStorage());
+  const activeSpan = (): unknown => trace.getSpan(context.active() as never);
+  // Detached work inherits the span in which this package was loaded, if there was one.
+  const inheritedSpan = runDetached(activeSpan);
 
   const start = (name: string, kind: number, startTime: number, attributes: Attributes): Span | undefined => {
     // Messages are published in the caller's async context, so the active span is the parent.
@@ -78,7 +82,7 @@ export function traceSpans(
   };
 
   const onCall = (call: CallDiagnostics): void => {
-    if (detached.getStore() && trace.getSpan(context.active() as never) === undefined) return;
+    if (detached.getStore() && activeSpan() === inheritedSpan) return;
     const endMs = systemClock.wallMs();
     const span = start(call.method.slice(1), SpanKind.CLIENT, endMs - call.durationMs, attributesOf(call));
     if (call.error !== undefined) fail(span, call.error);
