@@ -365,7 +365,7 @@ export class Replica {
       roleState: () => this.#roleState,
       checkpoint: this.#proposeCheckpoint,
       revoke: (id, principal, address) =>
-        this.proposeInternal({ kind: "lease-revoke", id, expiry: undefined }, principal, address),
+        this.proposeInternal({ kind: "lease-revoke", id, expiry: undefined }, principal, address, false),
     });
   }
 
@@ -578,13 +578,20 @@ export class Replica {
 
   /**
    * Like {@link Replica.propose}, for non-KV commands. Commands that the member issues itself pass {@link systemUser}.
+   *
+   * @param mayWait Whether it may wait outside the log for an incremental delete. Nothing may overtake the member's own decisions.
    */
-  proposeInternal(command: InternalCommand, principal?: Principal, address = ""): Promise<ApplyOutcome> {
+  proposeInternal(
+    command: InternalCommand,
+    principal?: Principal,
+    address = "",
+    mayWait = principal !== systemUser,
+  ): Promise<ApplyOutcome> {
     const outcome = outcomeOf((waiter) => {
       const id = this.#proposals.nextId();
       const stamp = this.#stamp(command, address);
       const data = encodeInternalCommand(id, this.machine.auth.principalToLog(principal), command, stamp);
-      this.#propose(id, command, data, waiter);
+      this.#propose(id, command, data, waiter, mayWait);
     });
     return auditProposal(this.#options.logger, command, principal, outcome);
   }
@@ -599,7 +606,7 @@ export class Replica {
     return createStamp(this.wallMs(), address);
   }
 
-  #propose(id: ProposalId, command: Command, data: Uint8Array, waiter: OutcomeWaiter): void {
+  #propose(id: ProposalId, command: Command, data: Uint8Array, waiter: OutcomeWaiter, mayWait = true): void {
     try {
       // The maximum request size must not depend on the length of the client's address.
       this.#admit(command, data.length - stampBytesOf(data));
@@ -608,7 +615,10 @@ export class Replica {
       waiter.onFailure(error);
       return;
     }
-    this.#route.propose(id, command, data, waiter);
+    // In the log, a command that waits for an incremental delete would delay all later entries.
+    if (mayWait && this.machine.isBlocked(command))
+      this.#route.proposeAfter(this.#applyLoop.settle(), id, command, data, waiter);
+    else this.#route.propose(id, command, data, waiter);
   }
 
   #admit(command: Command, sizeBytes: number): void {

@@ -181,6 +181,11 @@ export class IncrementalDelete {
     return true;
   }
 
+  /** Whether `command` is of a kind and size that can run during this delete. */
+  admits(command: Command, incrementalDeleteThreshold: number): boolean {
+    return this.#keysWrittenBy(command, incrementalDeleteThreshold) !== undefined;
+  }
+
   /** Returns the keys that a command may write, or undefined if it cannot run during this delete. */
   #keysWrittenBy(command: Command, maxKeys: number): readonly ByteString[] | undefined {
     const { mvcc, leases } = this.#state;

@@ -289,8 +289,7 @@ export class StateMachine {
     );
     if (command !== undefined && this.#deletion !== undefined) {
       this.#deletion.isAwaited ||=
-        (this.auth.isEnabled && dependsOnLeaseKeys(command)) ||
-        mayRemoveAbandoned(this, command) ||
+        this.isBlocked(command) ||
         !this.#deletion.deletion.prepareFor(command, this.options.incrementalDeleteThreshold);
       if (this.#deletion.isAwaited) return "blocked";
       // Checked on every retry, so that the command proceeds as soon as the delete has freed enough of the quota.
@@ -305,6 +304,16 @@ export class StateMachine {
     this.budget.beginResponse(maxResponseBytes);
     this.#running = { entry, steps: begun };
     return this.step(stepRows) ?? "stepping";
+  }
+
+  /** Whether `command` has to wait for the end of the incremental delete in progress, however far that has come. */
+  isBlocked(command: Command): boolean {
+    if (this.#deletion === undefined) return false;
+    return (
+      (this.auth.isEnabled && dependsOnLeaseKeys(command)) ||
+      mayRemoveAbandoned(this, command) ||
+      !this.#deletion.deletion.admits(command, this.options.incrementalDeleteThreshold)
+    );
   }
 
   /** Advances the applied index. An incremental delete continues in {@link StateMachine.stepDeletion}. */

@@ -132,6 +132,13 @@ export const replicaMutants: readonly Mutant[] = [
     broken: "revision: machine.mvcc.currentRevision - 1 };",
   },
   {
+    name: "replica/expiry-overtaken",
+    description: "An expiry waits outside the log for an incremental delete, and later entries overtake it.",
+    file: "server/core/replica/replica.ts",
+    line: "if (mayWait && this.machine.isBlocked(command))",
+    broken: "if (this.machine.isBlocked(command))",
+  },
+  {
     name: "replica/forwarded-outlive-snapshot",
     description: "A proposal that a snapshot may contain is treated as lost and proposed again.",
     file: "server/core/replica/proposals/forwarded.ts",

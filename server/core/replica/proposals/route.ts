@@ -106,6 +106,14 @@ export class ProposalRoute {
     this.#hold({ id, data, untilMs }, outcome.reason);
   }
 
+  /** Like {@link ProposalRoute.propose}, but only once `ready` has settled. The request's timeout starts now. */
+  proposeAfter(ready: Promise<void>, id: ProposalId, command: Command, data: Uint8Array, waiter: OutcomeWaiter): void {
+    this.#options.table.wait(id, command, waiter, data);
+    // It is in no log, like a proposal that was lost.
+    const retry = (): void => this.#lose(id, true);
+    ready.then(retry, retry);
+  }
+
   #tryToPropose(id: ProposalId, data: Uint8Array): ProposeOutcome {
     const inFlightBytes = this.#inFlightBytes;
     const hasCapacity = this.#isLeader || inFlightBytes <= 0 || inFlightBytes + data.length <= maxForwardedBytes;
