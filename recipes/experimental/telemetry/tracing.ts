@@ -82,7 +82,7 @@ export function traceSpans(
   };
 
   const onCall = (call: CallDiagnostics): void => {
-    if (detached.getStore() && activeSpan() === inheritedSpan) return;
+    if (detached.getStore() && [undefined, inheritedSpan].includes(activeSpan())) return;
     const endMs = systemClock.wallMs();
     const span = start(call.method.slice(1), SpanKind.CLIENT, endMs - call.durationMs, attributesOf(call));
     if (call.error !== undefined) fail(span, call.error);

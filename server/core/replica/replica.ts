@@ -5,6 +5,7 @@ import type { Counter } from "../../lib/metrics/metrics.ts";
 import { RawNode } from "../raft/raw-node.ts";
 import type { RoleState, SnapshotMeta } from "../raft/types.ts";
 import { type Principal, systemUser } from "../state/auth/auth-command.ts";
+import { dependsOnLeaseKeys } from "../state/auth/authorize.ts";
 import type { Alarm, Command, LeaseCheckpoint, MembershipCommand } from "../state/command.ts";
 import type { ProposalId } from "../state/command-codec.ts";
 import {
@@ -573,13 +574,16 @@ export class Replica {
     const id = this.#proposals.nextId();
     const stamp = this.#stamp(command, address);
     const data = encodeEnvelope(id, this.machine.auth.principalToLog(principal), command.kind, request, stamp);
-    this.#propose(id, command, data, waiter);
+    // A cancelled Lock or Campaign must create its key before its retry does. Otherwise its cleanup would delete that key.
+    const mayWait = command.kind !== "txn" || !dependsOnLeaseKeys(command);
+    this.#propose(id, command, data, waiter, mayWait);
   }
 
   /**
    * Like {@link Replica.propose}, for non-KV commands. Commands that the member issues itself pass {@link systemUser}.
    *
-   * @param mayWait Whether it may wait outside the log for an incremental delete. Nothing may overtake the member's own decisions.
+   * @param mayWait Whether it may wait outside the log for an incremental delete, so that later commands overtake it.
+   *   A revoke that the member has decided on must not, because it would then end a new lease with the same ID.
    */
   proposeInternal(
     command: InternalCommand,
@@ -606,7 +610,7 @@ export class Replica {
     return createStamp(this.wallMs(), address);
   }
 
-  #propose(id: ProposalId, command: Command, data: Uint8Array, waiter: OutcomeWaiter, mayWait = true): void {
+  #propose(id: ProposalId, command: Command, data: Uint8Array, waiter: OutcomeWaiter, mayWait: boolean): void {
     try {
       // The maximum request size must not depend on the length of the client's address.
       this.#admit(command, data.length - stampBytesOf(data));

@@ -139,6 +139,14 @@ export const replicaMutants: readonly Mutant[] = [
     broken: "if (this.machine.isBlocked(command))",
   },
   {
+    name: "replica/join-overtaken",
+    description:
+      "The txn of a cancelled Lock waits outside the log for an incremental delete, and its retry overtakes it.",
+    file: "server/core/replica/replica.ts",
+    line: 'command.kind !== "txn" || !dependsOnLeaseKeys(command);',
+    broken: "true;",
+  },
+  {
     name: "replica/forwarded-outlive-snapshot",
     description: "A proposal that a snapshot may contain is treated as lost and proposed again.",
     file: "server/core/replica/proposals/forwarded.ts",

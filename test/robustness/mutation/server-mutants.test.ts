@@ -41,6 +41,8 @@ const killers: readonly (readonly [mutant: string, file: string, test: string])[
     "server/core/replica/large-commands",
     "an incremental delete that ends after entries",
   ],
+  ["replica/expiry-overtaken", "server/core/replica/large-commands", "an expiry is logged at once"],
+  ["replica/join-overtaken", "server/core/replica/large-commands", "a txn that joins a wait queue"],
   ["replica/reads-share-a-request", "server/core/replica/read-index", "reads of one turn share a request"],
   ["replica/majority-of-answers", "server/core/replica/corruption-checks", "members that differ from the majority"],
   ["replica/first-hash-is-right", "server/core/replica/corruption-checks", "members that differ from the majority"],
