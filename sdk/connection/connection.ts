@@ -280,7 +280,7 @@ export class Connection {
   #endUnacknowledgedCalls(checkSentMs: number): void {
     if (this.isDirect) return;
     const { deadAfterMs } = this.#options;
-    for (const call of this.#calls.keys()) {
+    for (const call of [...this.#calls.keys()]) {
       const sinceMs = call.pending?.unacknowledgedSinceMs?.();
       if (sinceMs === undefined || sinceMs >= checkSentMs) continue;
       // Middleware may have sent the call again.
@@ -405,7 +405,7 @@ export class Connection {
   /** Ends the queued calls as unsent. If they were sent to a proxy without a member, writes would have an unknown outcome. */
   #returnQueuedCalls(failure: ProxyFailure): void {
     const notSent = new ProxyFailure(failure.message, "unsent", failure);
-    for (const call of this.#calls.keys()) if (call.isWaiting) call.end(notSent);
+    for (const call of [...this.#calls.keys()]) if (call.isWaiting) call.end(notSent);
   }
 
   /** When the latest successful unary call was sent. */
@@ -501,7 +501,7 @@ export class Connection {
     // use-after-free. The session is therefore left alone until the socket has closed, or until the next turn.
     const endCalls = (): void => {
       this.#reportClose();
-      for (const call of this.#calls.keys()) {
+      for (const call of [...this.#calls.keys()]) {
         if (call instanceof CallbackStream) call.abandon(cause);
         else call.end(cause);
       }
@@ -535,7 +535,7 @@ export class Connection {
     this.#onClose = undefined;
     this.#closeCause ??= cause;
     this.#closeChannel();
-    for (const call of this.#calls.keys()) if (call instanceof CallbackStream) call.abandon(cause);
+    for (const call of [...this.#calls.keys()]) if (call instanceof CallbackStream) call.abandon(cause);
   }
 
   /** Closes the connection because the client is closing. Open calls fail. */
@@ -557,7 +557,7 @@ export class Connection {
     this.#reportClose();
     // Shared, because a proxy may close many connections during one burst, and each error captures a stack trace.
     const notSent = this.#notSent();
-    for (const call of this.#calls.keys()) if (call.isWaiting) call.end(notSent);
+    for (const call of [...this.#calls.keys()]) if (call.isWaiting) call.end(notSent);
   }
 
   #reportClose(): void {

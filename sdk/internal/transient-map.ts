@@ -30,8 +30,8 @@ export class TransientMap<Key, Value = void> {
     return this.#map.delete(key);
   }
 
-  /** Returns the current keys, oldest first. */
-  keys(): Key[] {
-    return [...this.#map.keys()];
+  /** Iterates over the keys, oldest first. Copy them first if the map changes meanwhile. */
+  keys(): Iterable<Key> {
+    return this.#map.keys();
   }
 }

@@ -16,7 +16,7 @@ test("a TransientMap has the entries and the order of a Map", () => {
         else for (const map of [actual, expected]) map.set(key, value);
         assert.equal(actual.size, expected.size);
       }
-      const entries = actual.keys().map((key) => [key, actual.get(key)]);
+      const entries = [...actual.keys()].map((key) => [key, actual.get(key)]);
       assert.deepEqual(entries, [...expected]);
     }),
   );

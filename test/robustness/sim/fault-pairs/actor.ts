@@ -75,7 +75,7 @@ export class Actor {
         getEventListeners(open.signal, "abort"),
         open.listeners("state"),
         open.listeners("close"),
-        open.ended.callbacks?.keys() ?? [],
+        [...(open.ended.callbacks?.keys() ?? [])],
       ])
       .flat().length;
   }
