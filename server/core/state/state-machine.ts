@@ -289,7 +289,7 @@ export class StateMachine {
     );
     if (command !== undefined && this.#deletion !== undefined) {
       this.#deletion.isAwaited ||=
-        this.isBlocked(command) ||
+        this.#readsLeaseRows(command) ||
         !this.#deletion.deletion.prepareFor(command, this.options.incrementalDeleteThreshold);
       if (this.#deletion.isAwaited) return "blocked";
       // Checked on every retry, so that the command proceeds as soon as the delete has freed enough of the quota.
@@ -309,11 +309,12 @@ export class StateMachine {
   /** Whether `command` has to wait for the end of the incremental delete in progress, however far that has come. */
   isBlocked(command: Command): boolean {
     if (this.#deletion === undefined) return false;
-    return (
-      (this.auth.isEnabled && dependsOnLeaseKeys(command)) ||
-      mayRemoveAbandoned(this, command) ||
-      !this.#deletion.deletion.admits(command, this.options.incrementalDeleteThreshold)
-    );
+    const { deletion } = this.#deletion;
+    return this.#readsLeaseRows(command) || !deletion.admits(command, this.options.incrementalDeleteThreshold);
+  }
+
+  #readsLeaseRows(command: Command): boolean {
+    return (this.auth.isEnabled && dependsOnLeaseKeys(command)) || mayRemoveAbandoned(this, command);
   }
 
   /** Advances the applied index. An incremental delete continues in {@link StateMachine.stepDeletion}. */
