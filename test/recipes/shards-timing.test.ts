@@ -1,7 +1,7 @@
 // The rules of shards that depend on time, in virtual time, and a model of the assignment.
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { assign } from "../../recipes/experimental/shards/assignment.ts";
+import { assign, rankOf } from "../../recipes/experimental/shards/assignment.ts";
 import type { Entry } from "../../recipes/experimental/shards/layout.ts";
 import {
   defaultSession,
@@ -16,52 +16,109 @@ import { createDeferred } from "../../sdk/internal/abort.ts";
 import { fc } from "../support/fast-check.ts";
 import { simulate } from "../support/simulation.ts";
 import { sleep, waitFor } from "../support/wait.ts";
-import { sharesOf, untilAborted } from "./support.ts";
+import { serveShard, sharesOf, untilAborted } from "./support.ts";
 
-test("from any state, the assignments reach even shares with the fewest moves, and no two claims collide", () => {
+/** The keys of one name. A member with the rank `undefined` runs an SDK that does not rank the members. */
+class Model {
+  readonly ids: Set<string>;
+  readonly members = new Map<string, Entry>();
+  readonly owners = new Map<string, Entry>();
+  #revision = 0n;
+
+  constructor(count: number) {
+    this.ids = new Set(Array.from({ length: count }, (_, id) => String(id)));
+  }
+
+  join(member: string, rank: string | undefined): void {
+    this.members.set(member, { member, rank, createRevision: ++this.#revision } as Entry);
+  }
+
+  leave(member: string): void {
+    for (const id of this.ownedBy(member)) this.owners.delete(id);
+    this.members.delete(member);
+  }
+
+  ownedBy(member: string): string[] {
+    return [...this.owners].filter(([, owner]) => owner.member === member).map(([id]) => id);
+  }
+
+  /** The fewest tasks that must be stopped for even shares. */
+  get fewestMoves(): number {
+    const base = Math.floor(this.ids.size / this.members.size);
+    const excesses = [...this.members.keys()].map((name) => this.ownedBy(name).length - base).filter((n) => n > 0);
+    return excesses.reduce((sum, n) => sum + n, 0) - Math.min(excesses.length, this.ids.size % this.members.size);
+  }
+
+  /** Lets the members act in the order of `picks` until none has anything to do. Returns how many tasks were stopped. */
+  settle(picks: Iterator<number>): number {
+    const unranked = new Map([...this.members].map(([name, entry]) => [name, { ...entry, rank: undefined }]));
+    for (let moves = 0; ; ) {
+      const plans = [...this.members].map(([name, { rank }]) => ({
+        name,
+        ...assign(rank === undefined ? { ...this, members: unranked } : this, name),
+      }));
+      const claims = plans.flatMap((plan) => plan.claims);
+      assert.deepEqual(claims.toSorted(), [...this.ids].filter((id) => !this.owners.has(id)).sort());
+      const busy = plans.filter(({ name, quota, claims }) => claims.length > 0 || this.ownedBy(name).length > quota);
+      if (busy.length === 0) return moves;
+      const { name, claims: own } = busy[picks.next().value % busy.length]!;
+      if (own[0] !== undefined) this.owners.set(own[0], this.members.get(name)!);
+      else moves += Number(this.owners.delete(this.ownedBy(name)[0]!));
+      assert(moves <= this.ids.size, "the members do not settle");
+    }
+  }
+}
+
+const picks = fc.infiniteStream(fc.nat());
+
+test("from any state, and with members of an older SDK, the shares become even and every free shard has one claim", () => {
   const owners = fc.array(fc.integer({ min: -1, max: 5 }), { maxLength: 40, size: "max" });
-  const property = fc.property(
-    fc.integer({ min: 1, max: 6 }),
-    owners,
-    fc.infiniteStream(fc.nat()),
-    (size, drawn, picks) => {
-      const names = Array.from({ length: size }, (_, index) => `m${index}`);
-      const entry = (member: string, createRevision = 0n) => ({ member, createRevision }) as Entry;
-      const state = {
-        ids: new Set(drawn.map((_, id) => String(id))),
-        members: new Map(names.map((name, index) => [name, entry(name, BigInt(index))])),
-        owners: new Map(drawn.flatMap((at, id) => (names[at] ? [[String(id), entry(names[at])] as const] : []))),
-      };
-      const ownedBy = (name: string) => [...state.owners].filter(([, { member }]) => member === name).map(([id]) => id);
-      const base = Math.floor(drawn.length / size);
-      const excesses = names.map((name) => ownedBy(name).length - base).filter((excess) => excess > 0);
-      const fewest = excesses.reduce((sum, excess) => sum + excess, 0) - Math.min(excesses.length, drawn.length % size);
-      let moves = 0;
-      for (;;) {
-        const plans = names.map((name) => ({ name, ...assign(state, name) }));
-        const claims = plans.flatMap((plan) => plan.claims);
-        assert.deepEqual(claims.toSorted(), [...state.ids].filter((id) => !state.owners.has(id)).sort());
-        const busy = plans.filter(({ name, quota, claims }) => claims.length > 0 || ownedBy(name).length > quota);
-        if (busy.length === 0) break;
-        const {
-          name,
-          claims: [claim],
-        } = busy[picks.next().value % busy.length]!;
-        if (claim !== undefined) state.owners.set(claim, entry(name));
-        else moves += Number(state.owners.delete(ownedBy(name)[0]!));
-        assert(moves <= fewest);
-      }
-      assert(names.every((name) => [base, base + 1].includes(ownedBy(name).length)));
-    },
-  );
+  const ranks = fc.array(fc.option(fc.string(), { nil: undefined }), { minLength: 1, maxLength: 6 });
+  const property = fc.property(ranks, owners, picks, (ranks, owners, picks) => {
+    const model = new Model(owners.length);
+    for (const [index, rank] of ranks.entries()) model.join(`m${index}`, rank);
+    for (const [id, index] of owners.entries()) {
+      if (index >= 0 && index < ranks.length) model.owners.set(String(id), model.members.get(`m${index}`)!);
+    }
+    model.settle(picks);
+    const base = Math.floor(owners.length / ranks.length);
+    assert([...model.members.keys()].every((name) => [base, base + 1].includes(model.ownedBy(name).length)));
+  });
   fc.assert(property, { numRuns: 1000 });
+});
+
+test("a join, a leave or a replacement stops at most one task more than even shares need", () => {
+  const changes = fc.array(fc.tuple(fc.constantFrom("join", "leave", "replace"), fc.nat()), { maxLength: 12 });
+  const property = fc.property(fc.integer({ min: 1, max: 40 }), changes, picks, (count, changes, picks) => {
+    const model = new Model(count);
+    for (const [index, [kind, drawn]] of [["join", 0] as const, ...changes].entries()) {
+      const names = [...model.members.keys()];
+      if (kind !== "leave") model.join(`m${index}`, rankOf(String(drawn), `m${index}`));
+      if (kind !== "join" && model.members.size > 1) model.leave(names[drawn % names.length]!);
+      const { fewestMoves } = model;
+      assert(model.settle(picks) <= fewestMoves + 1);
+    }
+  });
+  fc.assert(property, { numRuns: 300 });
+});
+
+simulate("of 300 names with one shard, each of three members gets 70 to 130", async ({ connect }) => {
+  const names = Array.from({ length: 300 }, (_, index) => `job-${index}`);
+  const processes: Shards[][] = [];
+  for (const client of [await connect(), await connect(), await connect()]) {
+    processes.push(names.map((name) => startShards(client, name, { shards: 1 }, serveShard)));
+    await sleep(8000);
+  }
+  const shares = processes.map((members) => members.filter(({ running }) => running.length > 0).length);
+  assert.equal(shares[0]! + shares[1]! + shares[2]!, 300);
+  assert(Math.min(...shares) >= 70 && Math.max(...shares) <= 130, String(shares));
 });
 
 /** Members whose tasks record their start times. */
 function fleet(options: ShardsOptions) {
   const startsMs: number[] = [];
   const join = (client: Client): Shards =>
-    startShards(client, "s", options, (shard) => startsMs.push(client.clock.nowMs()) && untilAborted(shard));
+    startShards(client, "s", options, (shard) => startsMs.push(client.clock.nowMs()) && serveShard(shard));
   return { startsMs, join };
 }
 
@@ -93,22 +150,18 @@ simulate("a rolling deploy moves each shard once", async ({ connect }) => {
   assert.equal(startsMs.length, 30);
 });
 
-simulate("a task that throws keeps its shard, and restarts with backoff and a new token", async (simulation) => {
+simulate("a task of the last member that throws restarts with backoff and a new token", async (simulation) => {
   const client = await simulation.connect();
   const runs: { readonly atMs: number; readonly token: bigint }[] = [];
   const failing = startShards(client, "s", { shards: 1 }, ({ token }) => {
     runs.push({ atMs: client.clock.nowMs(), token });
     throw new Error("broken");
   });
-  await waitFor("the first run", () => runs.length > 0);
-  const { startsMs, join } = fleet({ shards: 1 });
-  join(await simulation.connect());
   await waitFor("six runs", () => runs.length === 6, 60_000);
   for (const [index, { atMs, token }] of runs.slice(1).entries()) {
     assert(atMs - runs[index]!.atMs >= 500 * 2 ** index && token > runs[index]!.token);
   }
   await waitFor("the record", () => failing.keys.owners.get("0")?.failures === 6);
-  assert.deepEqual(startsMs, []);
   assert.deepEqual(simulation.warnings, ["QuorateJobWarning: the task of shard s/0 failed; restarting: broken"]);
 });
 
@@ -212,7 +265,8 @@ simulate("a move pauses when the store becomes full", async ({ connect }) => {
 simulate("a callback can close the session, and does not hide a failure of its task", async ({ connect }) => {
   const client = await connect();
   const [failing, reported] = [createDeferred<void>(), createDeferred<void>()];
-  const member = startShards(client, "s", { shards: 1 }, () => failing.promise).on("failure", () => reported.resolve());
+  const member = startShards(client, "s", { shards: 1 }, (shard) => Promise.all([serveShard(shard), failing.promise]));
+  member.on("failure", () => reported.resolve());
   await waitFor("the task", () => member.running.length === 1);
   await member.runLocal("0", async () => {
     failing.reject(new Error("broken"));
@@ -249,7 +303,7 @@ for (const closed of ["member", "session"]) {
       await waitFor("the tasks", () => first.running.length === 4);
       const second = join(await connect());
       const request = createDeferred<void>();
-      const handled = first.runLocal("2", ({ commit }) =>
+      const handled = first.runLocal("2", (_, { commit }) =>
         request.promise.then(() => commit(client.txn().then(op.put("a", "")))),
       );
       const closing = (closed === "member" ? first : await defaultSession(client)).close();

@@ -20,7 +20,7 @@ import { createDeferred } from "../../sdk/internal/abort.ts";
 import { TestPki } from "../server/transport/support/certificates.ts";
 import { waitFor } from "../support/wait.ts";
 import { listen } from "./backends.ts";
-import { eachTarget, isSettled, keysBelow, sharesOf, untilAborted } from "./support.ts";
+import { eachTarget, isSettled, keysBelow, serveShard, sharesOf, untilAborted } from "./support.ts";
 
 type Handler = (request: IncomingMessage, response: ServerResponse, shards: Shards) => unknown;
 
@@ -29,7 +29,7 @@ async function serve(client: Client, name: string, options: ShardsOptions, handl
   const server = createServer((request, response) => handle(request, response, shards)).listen(0, "127.0.0.1");
   await once(server, "listening");
   const address = `127.0.0.1:${(server.address() as AddressInfo).port}`;
-  const shards = startShards(client, name, { ...options, address }, untilAborted);
+  const shards = startShards(client, name, { ...options, address }, serveShard);
   const stopServer = (): void => server.close().closeAllConnections();
   return { shards, address, stopServer, [Symbol.asyncDispose]: () => shards.close().finally(stopServer) };
 }
@@ -69,7 +69,7 @@ eachTarget((world) => {
     await using observer = await watchShards(client, name);
     await observer.add("early");
     await using member = startShards(client, name, { shards: ["a/b", "ü\n//shards/count"] }, async (shard) => {
-      await untilAborted(shard);
+      await serveShard(shard);
       ended.set(shard.id, shard.signal.reason.reason);
     });
     await waitFor("the tasks", () => member.running.length === 3);
@@ -82,7 +82,7 @@ eachTarget((world) => {
     assert.deepEqual([...ended], [["a/b", "removed"]]);
     assert.deepEqual(member.ownerOf("late"), { address: undefined, token, isLocal: true });
     assert.deepEqual(await observer.waitForOwner("late"), { address: undefined, token, isLocal: false });
-    assert.equal(await member.runLocal("late", (shard) => assert.equal(shard.token, token)), true);
+    assert.equal(await member.runLocal("late", (_, shard) => assert.equal(shard.token, token)), true);
     await assert.rejects(observer.waitForOwner("a/b"), { code: "NOT_FOUND" });
     await assert.rejects(observer.fetch("a/b", "/"), { code: "NOT_FOUND" });
     await assert.rejects(observer.fetch("late", "/"), { code: "NO_INSTANCES", message: /no `address` option/ });
@@ -91,7 +91,7 @@ eachTarget((world) => {
 
   test("a member with another count gets an error and runs nothing, even after the count was deleted", async () => {
     const [client, name] = [await world.connect(), `${world.prefix()}s`];
-    await using member = startShards(client, name, { shards: 4 }, untilAborted);
+    await using member = startShards(client, name, { shards: 4 }, serveShard);
     await waitFor("the tasks", () => member.running.length === 4);
     const { token } = member.ownerOf("0")!;
     for (const shards of [5, ["0"]]) {
@@ -103,7 +103,7 @@ eachTarget((world) => {
       assert.equal((await closed)[0].code, "CONFLICT");
       assert.equal(hasRun, false);
     }
-    assert.equal(await member.runLocal("0", (shard) => assert.equal(shard.token, token)), true);
+    assert.equal(await member.runLocal("0", (_, shard) => assert.equal(shard.token, token)), true);
     await assert.rejects(member.add("4"), { code: "CONFLICT" });
   });
 

@@ -4,7 +4,7 @@ import { subscribe, unsubscribe } from "node:diagnostics_channel";
 import { once } from "node:events";
 import { connect as connectTcp } from "node:net";
 import { describe } from "node:test";
-import type { Shards } from "../../recipes/index.ts";
+import type { ShardContext, Shards } from "../../recipes/index.ts";
 import type { Client, ClientOptions } from "../../sdk/index.ts";
 import type { CallDiagnostics } from "../../sdk/internal.ts";
 import { eachTarget as eachServer, type World } from "../sdk/harness.ts";
@@ -92,5 +92,9 @@ export const isRefused = (port: number): Promise<boolean> =>
 export const untilAborted = async ({ signal }: { readonly signal: AbortSignal }): Promise<unknown> =>
   signal.aborted || once(signal, "abort");
 
+/** The task of a shard that has no state. */
+export const serveShard = (shard: ShardContext): Promise<void> => shard.serveUntilAborted();
+
 /** The number of running tasks of each member, separated by commas. */
-export const sharesOf = (...members: Shards[]): string => String(members.map(({ running }) => running.length));
+export const sharesOf = (...members: Pick<Shards, "running">[]): string =>
+  String(members.map(({ running }) => running.length));

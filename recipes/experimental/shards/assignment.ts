@@ -1,7 +1,8 @@
 // Divides the shards among the members. Every member computes this from its own view, without a coordinator. Only an owner
 // key gives the right to run a task, so members with different views lose time, but never safety.
 
-import type { ShardState } from "./layout.ts";
+import { createHash } from "node:crypto";
+import type { Entry, ShardState } from "./layout.ts";
 
 export interface Assignment {
   /** How many shards the member should own. */
@@ -13,6 +14,14 @@ export interface Assignment {
   /** Whether every shard has an owner. */
   readonly isComplete: boolean;
 }
+
+/** Names do not coordinate. Each has its own order of the members, so that no member gets the remainders of all. */
+export const rankOf = (name: string, member: string): string =>
+  createHash("sha256").update(`${name}/${member}`).digest("hex").slice(0, 16);
+
+type Candidate = Pick<Entry, "rank" | "createRevision"> & { readonly count: number };
+
+const byRank = (a: Candidate, b: Candidate): number => Number(a.rank! > b.rank!) - Number(a.rank! < b.rank!);
 
 /**
  * Claims and releases that follow an assignment do not change the rest of it, so members whose views lag by a few
@@ -35,12 +44,14 @@ export function assign(
   const unblocked = [...members].filter(([, { isBlocked }]) => !isBlocked);
   const eligible = unblocked.length > 0 ? unblocked : [...members];
   const base = Math.floor(ids.size / eligible.length);
-  // The remainder stays with the members that have it. Otherwise it goes to the newest, which a deploy does not replace.
+  // Members without a rank use this order. While one takes part, all must, or each could leave a shard to the other.
+  const byRemainderAndAge = (a: Candidate, b: Candidate): number =>
+    Number(b.count > base) - Number(a.count > base) || Number(b.createRevision - a.createRevision);
   const shares = eligible
-    .map(([member, { createRevision }]) => ({ member, createRevision, count: counts.get(member) ?? 0 }))
-    .sort((a, b) => Number(b.count > base) - Number(a.count > base) || Number(b.createRevision - a.createRevision))
-    .map(({ member, count }, rank) => {
-      const quota = rank < ids.size % eligible.length ? base + 1 : base;
+    .map(([member, { rank, createRevision }]) => ({ member, rank, createRevision, count: counts.get(member) ?? 0 }))
+    .sort(eligible.every(([, { rank }]) => rank !== undefined) ? byRank : byRemainderAndAge)
+    .map(({ member, count }, index) => {
+      const quota = index < ids.size % eligible.length ? base + 1 : base;
       return { member, quota, excess: count - quota, claims: free.splice(0, Math.max(0, quota - count)) };
     });
   const { quota = 0, claims = [] } = shares.find(({ member }) => member === self) ?? {};

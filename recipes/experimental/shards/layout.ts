@@ -40,19 +40,21 @@ export function checkId(id: string): void {
 export interface Entry extends Pick<KeyValue, "value" | "leaseId" | "createRevision" | "modRevision"> {
   readonly member: string | undefined;
   readonly address: string | undefined;
+  /** Of a member: its place in the order for the remainder. Members of an older SDK have none. */
+  readonly rank: string | undefined;
   /** Of an owner: how many tasks have failed in a row. */
   readonly failures: number;
   /** Of a member: the shards whose tasks ignore their signals. */
   readonly stuck: readonly string[];
   /** Of a member: whether it is about to move running tasks. */
   readonly isSending: boolean;
-  /** Of a member: whether tasks of a lost session still run there, so that it could not start their shards. */
+  /** Of a member: whether it takes no share, because it stands aside or tasks of a lost session still run there. */
   readonly isBlocked: boolean;
 }
 
 /** Any value is accepted: an owner key blocks its shard, regardless of which client wrote it. */
 export function toEntry({ value, leaseId, createRevision, modRevision }: KeyValue): Entry {
-  const { member, address, failures, stuck, isSending, isBlocked } = parseFields(value);
+  const { member, address, rank, failures, stuck, isSending, isBlocked } = parseFields(value);
   return {
     value,
     leaseId,
@@ -60,6 +62,7 @@ export function toEntry({ value, leaseId, createRevision, modRevision }: KeyValu
     modRevision,
     member: typeof member === "string" ? member : undefined,
     address: typeof address === "string" ? address : undefined,
+    rank: typeof rank === "string" ? rank : undefined,
     failures: typeof failures === "number" ? failures : 0,
     stuck: Array.isArray(stuck) ? stuck.map(String) : [],
     isSending: isSending === true,

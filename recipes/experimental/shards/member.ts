@@ -4,12 +4,15 @@
 // - The next writes are planned from a view that includes the previous ones.
 
 import { isDeepStrictEqual } from "node:util";
-import { type Compare, compare, type Op, op, type Txn } from "../../../sdk/index.ts";
+import { type Compare, compare, type Op, op, QuorateError, type Txn } from "../../../sdk/index.ts";
+import type { Timer } from "../../../sdk/internal/clock.ts";
+import type { Warn } from "../../../sdk/internal/warn.ts";
 import { isUnconfirmed } from "../../errors.ts";
 import { describeHolder, uniquePart } from "../../ownership/contenders.ts";
 import { type LocalLock, tryAcquireLocalLock } from "../../ownership/session-keys.ts";
 import { throwIfNoLease } from "../../ownership/session-retry.ts";
 import type { Session } from "../../session/session.ts";
+import { rankOf } from "./assignment.ts";
 import { countKey, type Entry, hasNoOwners, maxWritesPerTxn, shardKey } from "./layout.ts";
 import type { ShardMap } from "./shard-map.ts";
 
@@ -36,6 +39,8 @@ export class Member implements Disposable {
   readonly #key: string;
   /** Deletes a member key that a late request creates after the member has left. Nobody would claim its share. */
   readonly #guard: LocalLock;
+  /** Set while a younger member has this address. */
+  #sharedAddressTimer: Timer | undefined;
 
   constructor(map: ShardMap, session: Session, count: string, address: string | undefined) {
     this.session = session;
@@ -50,6 +55,33 @@ export class Member implements Disposable {
   /** The member key, as the view shows it. */
   get entry(): Entry | undefined {
     return this.#map.keys.members.get(this.id);
+  }
+
+  /** Another member that takes a share, as the view shows it. */
+  get substitute(): readonly [id: string, entry: Entry] | undefined {
+    return [...this.#map.keys.members].find(([id, { isBlocked }]) => id !== this.id && !isBlocked);
+  }
+
+  /**
+   * Warns if a younger member has had this address for the TTL. Only the older member checks: to the younger one, a live
+   * member looks like its own predecessor, whose lease a leader election can extend beyond the TTL.
+   */
+  checkAddress(isLeaving: boolean, warn: Warn): void {
+    const { client, name, keys } = this.#map;
+    const { address, createRevision = 0n } = this.entry ?? {};
+    const isYoungerTwin = (other: Entry): boolean => other.address === address && other.createRevision > createRevision;
+    if (isLeaving || address === undefined || ![...keys.members.values()].some(isYoungerTwin)) {
+      this.#sharedAddressTimer?.cancel();
+      this.#sharedAddressTimer = undefined;
+      return;
+    }
+    this.#sharedAddressTimer ??= client.clock.setTimer(this.session.ttlMs, () => {
+      if (this.session.lost !== undefined) return;
+      const text =
+        `several members of ${name} have the same address, ${address}, so calls may not reach the owner of their shard. ` +
+        "Give each member its own address; in a worker of node:cluster, use a second server with listen({ port: 0, exclusive: true })";
+      warn(text, new QuorateError("CONFLICT", text));
+    });
   }
 
   owns(owner: Entry): boolean {
@@ -74,6 +106,7 @@ export class Member implements Disposable {
   }
 
   [Symbol.dispose](): void {
+    this.#sharedAddressTimer?.cancel();
     this.#guard.leave();
   }
 
@@ -88,10 +121,9 @@ export class Member implements Disposable {
     if (isLeaving) return entry === undefined ? deletes : [remove(this.#key, entry.modRevision), ...deletes];
     if (deletes.length > 0) return deletes;
     if (keys.count === undefined) return this.#storeCount();
-    if (entry === undefined)
-      return [this.#put(this.#key, 0n, status).if(compare(countKey(name)).value("==", this.#count))];
+    if (entry === undefined) return [this.#putStatus(status).if(compare(countKey(name)).value("==", this.#count))];
     const isMember = compare(this.#key).createRevision("==", entry.createRevision);
-    if (!isDeepStrictEqual(entry, { ...entry, ...status })) return [this.#put(this.#key, entry.modRevision, status)];
+    if (!isDeepStrictEqual(entry, { ...entry, ...status })) return [this.#putStatus(status)];
     const ownerKey = (id: string): string => shardKey(name, "owners", id);
     if (claims.length > 0)
       return claims.slice(0, maxWritesPerTxn).map((id) => this.#put(ownerKey(id), 0n, {}).if(isMember));
@@ -108,6 +140,16 @@ export class Member implements Disposable {
       .then(op.put(countKey(name), this.#count));
     if (this.entry !== undefined) return [write.if(isAt(this.#key, this.entry.modRevision))];
     return keys.owners.size > 0 ? [] : [write.if(hasNoOwners(name))];
+  }
+
+  #putStatus(status: Plan["status"]): Write {
+    const { name } = this.#map;
+    const write = this.#put(this.#key, this.entry?.modRevision ?? 0n, { rank: rankOf(name, this.id), ...status });
+    const substitute = status.isBlocked ? this.substitute : undefined;
+    if (substitute === undefined) return write;
+    // Two members must not stand aside for each other.
+    const [id, { modRevision }] = substitute;
+    return write.if(isAt(shardKey(name, "members", id), modRevision));
   }
 
   #put(key: string, revision: bigint, details: object): Write {

@@ -15,6 +15,7 @@ import type { Warn } from "../../../sdk/internal/warn.ts";
 import { createDeadlineSignal } from "../../../sdk/internal.ts";
 import { type OwnershipDiagnostics, ownershipChannel } from "../../diagnostics.ts";
 import { OwnershipLostError, type OwnershipLostReason } from "../../errors.ts";
+import { Condition } from "../../internal/condition.ts";
 import { RunMonitor } from "../../internal/run-monitor.ts";
 import { commitGuarded } from "../../ownership/guarded-commit.ts";
 import type { Ownership } from "../../ownership/ownership.ts";
@@ -25,9 +26,11 @@ import { shardKey } from "./layout.ts";
 /**
  * The argument of the task passed to {@link startShards}. Its properties can be destructured.
  *
+ * @typeParam State What the task hands over to the callbacks of {@link Shards.runLocal}.
+ *
  * @experimental
  */
-export interface ShardContext {
+export interface ShardContext<State = void> {
   /** The shard's ID. With a fixed count, it is a decimal number from `"0"`. */
   readonly id: string;
   /** Fencing token. It increases with every task of this shard, including a restart in the same process. */
@@ -43,6 +46,13 @@ export interface ShardContext {
    * @throws {OwnershipLostError} The shard was lost, or the task has returned; nothing was written.
    */
   readonly commit: Ownership["commit"];
+  /**
+   * Declares the task ready: from now on, {@link Shards.runLocal} calls its callbacks, with `state`. Resolves when `signal`
+   * has aborted and those callbacks have settled, so a checkpoint that follows includes their work.
+   *
+   * @throws {QuorateError} `FAILED_PRECONDITION` if this task has called it before.
+   */
+  readonly serveUntilAborted: (state: State) => Promise<void>;
 }
 
 /**
@@ -76,13 +86,17 @@ interface RunListeners {
   readonly onFailure: (error: unknown) => void;
 }
 
-export class ShardRun {
-  readonly context: ShardContext;
+export class ShardRun<State = unknown> {
+  readonly context: ShardContext<State>;
   readonly key: string;
   readonly session: Session;
   readonly label: string;
   /** Whether the task has ignored its signal for long enough to be reported. */
   isStuck = false;
+  /** What the task has handed over, once it is ready. */
+  ready: { readonly state: State } | undefined;
+  /** Notified when the task is ready, and when its signal aborts. */
+  readonly #changed = new Condition();
   readonly #subject: string;
   readonly #startMs: number;
   readonly #stopping = createDeadlineSignal(() => this.#check());
@@ -95,7 +109,14 @@ export class ShardRun {
     this.#subject = `${name}/${id}`;
     this.label = `shard ${this.#subject}`;
     this.#startMs = session.client.clock.nowMs();
-    this.context = { id, token, signal: this.#stopping.signal, commit: (txn, options) => this.#commit(txn, options) };
+    this.context = {
+      id,
+      token,
+      signal: this.#stopping.signal,
+      commit: (txn, options) => this.#commit(txn, options),
+      serveUntilAborted: (state) => this.#serveUntilAborted(state),
+    };
+    onAbort(this.context.signal, () => this.#changed.notifyAll());
   }
 
   /**
@@ -103,7 +124,7 @@ export class ShardRun {
    *
    * @throws {ClosedError} The client or the service is closing. `task` was not called.
    */
-  async run(task: (shard: ShardContext) => unknown, { warn, onStuck, onFailure }: RunListeners): Promise<void> {
+  async run(task: (shard: ShardContext<State>) => unknown, { warn, onStuck, onFailure }: RunListeners): Promise<void> {
     const { client, id: leaseId, ended } = this.session;
     const { signal } = this.context;
     const { label } = this;
@@ -140,11 +161,19 @@ export class ShardRun {
     await guard.enter(runTask).finally(guard.end);
   }
 
-  /** Runs `callback` as part of the task. Only valid while the signal has not aborted. */
-  async join(callback: (shard: ShardContext) => unknown): Promise<void> {
-    const running = this.session.client.work.within(this.label, () => callback(this.context), this.session.id);
+  /** Resolves when the task is ready, or its signal or `limit` has aborted. */
+  untilReady(limit: AbortSignal): Promise<void> {
+    return this.#changed.until(() => this.ready !== undefined || this.context.signal.aborted || limit.aborted, limit);
+  }
+
+  /** Runs `callback` as part of the task, if that is ready and its signal has not aborted. Returns whether it did. */
+  async join(callback: (state: State, shard: ShardContext<State>) => unknown): Promise<boolean> {
+    const { ready, context, session } = this;
+    if (ready === undefined || context.signal.aborted) return false;
+    const running = session.client.work.within(this.label, () => callback(ready.state, context), session.id);
     this.#callbacks.add(running);
     await running.finally(() => this.#callbacks.delete(running));
+    return true;
   }
 
   /** Asks the task to return. It keeps the shard until then. */
@@ -165,6 +194,17 @@ export class ShardRun {
     this.#check();
     if (this.#lost === undefined) void this.session.verifyLease();
     return this.#end("deleted");
+  }
+
+  async #serveUntilAborted(state: State): Promise<void> {
+    if (this.ready !== undefined) {
+      const text = `failed to serve ${this.label}: its task is serving already; call serveUntilAborted once`;
+      throw new QuorateError("FAILED_PRECONDITION", text);
+    }
+    this.ready = { state };
+    this.#changed.notifyAll();
+    await this.#changed.until(() => this.context.signal.aborted, undefined);
+    await Promise.allSettled(this.#callbacks);
   }
 
   async #commit<Then extends readonly Op<unknown>[], Else extends readonly Op<unknown>[]>(

@@ -23,6 +23,7 @@ import {
   waitForCluster,
   waitForCompletion,
   waitForOthers,
+  withDefaultTimeout,
 } from "../../internal/waiting.ts";
 import type { RecipeOptions } from "../../options.ts";
 import { advertisedAddress } from "../../registry/records/address.ts";
@@ -61,13 +62,13 @@ export interface ShardsOptions extends RecipeOptions, ShardMapOptions {
   readonly restartDelay?: Duration | undefined;
 }
 
-type Task = (shard: ShardContext) => unknown;
+type Task<State> = (shard: ShardContext<State>) => unknown;
 
 /** A plan visits every shard, so the events of this period share one. */
 const planIntervalMs = (shards: number): number => Math.max(10, shards / 100);
 
 /** Validates the options before the base class starts its watch. */
-function readOptions(client: Client, options: ShardsOptions, task: Task) {
+function readOptions(client: Client, options: ShardsOptions, task: unknown) {
   const names = ["shards", "address", "rebalanceDelay", "startsPerSecond", "restartDelay", "session", "fetch"];
   checkOptions(options, names, "startShards");
   checkType(task, "function", "callback");
@@ -99,14 +100,15 @@ function readOptions(client: Client, options: ShardsOptions, task: Task) {
  *
  * @experimental
  */
-export class Shards extends ShardMap {
+export class Shards<State = void> extends ShardMap {
   readonly #settings: ReturnType<typeof readOptions>;
-  readonly #task: Task;
+  readonly #task: Task<State>;
   readonly #warn: Warn;
   /** One cause can make all tasks fail or hang. */
   readonly #warnOfFailure: Warn;
   readonly #warnOfStuck: Warn;
-  readonly #pool: TaskPool;
+  readonly #warnOfUnready: Warn;
+  readonly #pool: TaskPool<State>;
   readonly #leaving = new AbortController();
   /** Resolves when this member has no keys left. */
   readonly #left: Promise<void>;
@@ -119,7 +121,7 @@ export class Shards extends ShardMap {
   #planner: BackgroundTask | undefined;
 
   /** @internal Use {@link startShards}. */
-  constructor(client: Client, name: string, options: ShardsOptions, task: Task) {
+  constructor(client: Client, name: string, options: ShardsOptions, task: Task<State>) {
     const settings = readOptions(client, options, task);
     super(client, name, options);
     this.#settings = settings;
@@ -128,8 +130,13 @@ export class Shards extends ShardMap {
     this.#warn = warnFor(client, "QuorateJobWarning", this);
     this.#warnOfFailure = throttle(client.clock, this.#warn);
     this.#warnOfStuck = throttle(client.clock, this.#warn);
-    const execute = (run: ShardRun) => this.#execute(run);
-    this.#pool = new TaskPool(client, name, this.keys, { ...settings, execute, onReturn: () => this.#wake() });
+    this.#warnOfUnready = throttle(client.clock, this.#warn);
+    this.#pool = new TaskPool<State>(client, name, this.keys, {
+      ...settings,
+      execute: (run) => this.#execute(run),
+      onReturn: () => this.#wake(),
+      warn: this.#warn,
+    });
     // A shutdown leaves the view open until the client closes, because requests in flight may still call other owners.
     const job = { label: `shards ${name}`, stop: () => this.#leave().then(() => true) };
     client.work.jobs.add(job);
@@ -144,19 +151,29 @@ export class Shards extends ShardMap {
   }
 
   /**
-   * Calls `callback` with the context of a shard's task, if that runs here and its signal has not aborted. The shard moves
-   * only after `callback` has settled too, so its commits succeed. It must end when the signal aborts.
+   * Calls `callback` with the state and the context of a shard's task, if that runs here. It first waits until the task has
+   * handed over its state with {@link ShardContext.serveUntilAborted}. The shard moves only after `callback` has settled
+   * too, so its commits succeed. It must end when the task's signal aborts.
    *
-   * @returns Whether `callback` was called. If not, a request handler responds with the status 421.
+   * @param options `timeout` (default: 30 s) and `signal` limit the wait for the task, but not `callback`.
+   * @returns Whether `callback` was called. If not, a request handler responds with the status 421: the task does not run
+   *   here, is stopping, or was not ready within `timeout`, which is also reported as a warning.
    * @throws The error of `callback`, which does not end the task.
+   * @throws {AbortError} `signal` aborted before `callback` was called.
    */
-  async runLocal(id: string, callback: (shard: ShardContext) => unknown): Promise<boolean> {
+  async runLocal(
+    id: string,
+    callback: (state: State, shard: ShardContext<State>) => unknown,
+    options: CallOptions = {},
+  ): Promise<boolean> {
     checkType(id, "string", "shard ID");
     checkType(callback, "function", "callback");
+    const { signal, timeout } = withDefaultTimeout(options);
+    const limits = { signal, timeout: toMs(timeout, "timeout") };
     const run = this.#pool.runs.get(id);
-    if (run === undefined || run.context.signal.aborted) return false;
-    await run.join(callback);
-    return true;
+    if (run === undefined) return false;
+    if (run.ready === undefined || signal?.aborted) await this.#untilReady(run, limits);
+    return run.join(callback);
   }
 
   /**
@@ -227,6 +244,16 @@ export class Shards extends ShardMap {
     this.changed.notifyAll();
     return !this.client.isClosing;
   };
+
+  /** Also resolves when the task's signal aborts or the timeout elapses. */
+  async #untilReady(run: ShardRun<State>, options: CallOptions): Promise<void> {
+    using deadline = new WaitDeadline(this.client, `the task of ${run.label}`, options);
+    await run.untilReady(deadline.signal);
+    if (deadline.isCanceled) throw deadline.error;
+    if (!deadline.isOver) return;
+    const text = `failed to call ${run.label}: its task is not ready; it must call serveUntilAborted(state) once it has loaded`;
+    this.#warnOfUnready(text, new QuorateError("RUN_OVERDUE", text));
+  }
 
   #wake(): void {
     this.#planner?.wake();
@@ -299,7 +326,8 @@ export class Shards extends ShardMap {
     const plan = () => this.#pool.plan(member, this.#leaving.signal.aborted || member.session.isClosing);
     this.#planner = planner;
     void planner.run(async () => {
-      plan();
+      const { isLeaving } = plan();
+      member.checkAddress(isLeaving, this.#warn);
       writer.wake();
       await sleep(client.clock, planIntervalMs(this.keys.ids.size), ended, { ref: false });
       await planner.idle({ timeoutMs: Math.max(0, this.#pool.replanAtMs - client.clock.nowMs()) });
@@ -316,7 +344,7 @@ export class Shards extends ShardMap {
     ended.abort();
   }
 
-  async #execute(run: ShardRun): Promise<boolean> {
+  async #execute(run: ShardRun<State>): Promise<boolean> {
     const { id } = run.context;
     // An earlier task of the same plan may have called `close()`.
     if (this.#leaving.signal.aborted) return false;
@@ -326,7 +354,7 @@ export class Shards extends ShardMap {
       const message = `the task of shard ${this.name}/${id} failed; restarting: ${reasonOf(error)}`;
       emitFailure(this, this.#warnOfFailure, message, error, id);
     };
-    const task = async (shard: ShardContext): Promise<void> => {
+    const task = async (shard: ShardContext<State>): Promise<void> => {
       await this.#task(shard);
       if (shard.signal.aborted || !this.keys.ids.has(id)) return;
       // Whatever it has started may still run, and each restart would start more.
@@ -345,25 +373,27 @@ export class Shards extends ShardMap {
 /**
  * Runs `task` for each shard on exactly one of the processes that call this function, and spreads the shards evenly over
  * them. A task runs until its signal aborts. One that returns or throws earlier has failed, and is restarted here, after `restartDelay`.
+ * If every task of a process has failed three times in a row, other members take its shards for a minute, which doubles up to 15.
  *
  * A shard moves only after its task has returned. On a partitioned or paused member, the signals abort before other members
  * start, provided that its clock keeps running; use `commit` or `token` for writes that must not overlap.
  * **If the cluster is unavailable for three quarters of the session's TTL, all tasks stop.**
  *
+ * @typeParam State What a task passes to `serveUntilAborted`, and the callbacks of {@link Shards.runLocal} receive.
  * @throws {InvalidArgumentError} An option is invalid.
  *
  * @experimental
  * @example
- * import { once } from "node:events";
- * await using accounts = startShards(client, "accounts", { shards: ["acme"] }, async ({ id, signal, commit }) => {
- *   await once(signal, "abort");
- *   await commit(client.txn().then(op.put(`cursors/${id}`, "42")));
+ * await using accounts = startShards<{ plan: string }>(client, "accounts", { shards: ["acme"] }, async (shard) => {
+ *   const stored = await client.kv.get(`plans/${shard.id}`);
+ *   await shard.serveUntilAborted({ plan: stored?.value ?? "free" });
  * });
  * await accounts.waitForJoin();
+ * const isOwner = await accounts.runLocal("acme", ({ plan }) => console.log(plan));
  */
-export const startShards = (
+export const startShards = <State = void>(
   client: Client,
   name: string,
   options: ShardsOptions,
-  task: (shard: ShardContext) => unknown,
-): Shards => new Shards(client, name, options, task);
+  task: (shard: ShardContext<State>) => unknown,
+): Shards<State> => new Shards(client, name, options, task);

@@ -6,20 +6,23 @@
 
 import type { Client } from "../../../sdk/index.ts";
 import { backoffMs } from "../../../sdk/internal/backoff.ts";
+import type { Warn } from "../../../sdk/internal/warn.ts";
 import { maxRestartDelayMs } from "../jobs/singleton.ts";
 import { assign } from "./assignment.ts";
 import type { ShardState } from "./layout.ts";
 import type { Member, Plan } from "./member.ts";
 import { ShardRun } from "./shard-run.ts";
+import { StandAside } from "./stand-aside.ts";
 
-interface PoolOptions {
+interface PoolOptions<State> {
   readonly restartDelayMs: number;
   readonly rebalanceDelayMs: number;
   readonly startsPerSecond: number;
   /** Calls the task, and resolves with whether it has failed. Never rejects. */
-  readonly execute: (run: ShardRun) => Promise<boolean>;
+  readonly execute: (run: ShardRun<State>) => Promise<boolean>;
   /** Called when a task has returned. */
   readonly onReturn: () => void;
+  readonly warn: Warn;
 }
 
 /** A shard that this process owns. */
@@ -37,15 +40,16 @@ const burstMs = 1000;
 const maxRebalanceDelays = 6;
 const maxReportedStuck = 10;
 
-export class TaskPool {
+export class TaskPool<State> {
   /** The tasks that have not returned, by shard ID. */
-  readonly runs = new Map<string, ShardRun>();
+  readonly runs = new Map<string, ShardRun<State>>();
   /** When the last plan must be made again, even if nothing changes. */
   replanAtMs = Number.POSITIVE_INFINITY;
   readonly #client: Client;
   readonly #name: string;
   readonly #keys: ShardState;
-  readonly #options: PoolOptions;
+  readonly #options: PoolOptions<State>;
+  readonly #standAside: StandAside;
   readonly #slots = new Map<string, Slot>();
   #members = "";
   #membersChangedMs = 0;
@@ -54,11 +58,12 @@ export class TaskPool {
   /** Until when earlier starts and moves have used up the rate. */
   #pacedUntilMs = Number.NEGATIVE_INFINITY;
 
-  constructor(client: Client, name: string, keys: ShardState, options: PoolOptions) {
+  constructor(client: Client, name: string, keys: ShardState, options: PoolOptions<State>) {
     this.#client = client;
     this.#name = name;
     this.#keys = keys;
     this.#options = options;
+    this.#standAside = new StandAside(client, name, options.warn);
   }
 
   /** Starts and stops the tasks that are due, and returns the writes that the view calls for. */
@@ -84,6 +89,11 @@ export class TaskPool {
       // Together, the senders stop tasks as fast as the receivers start them.
       if (this.#takeTurn(sendersPerReceiver)) run.stop("moving");
     }
+    // Failing shards move first, so a part of the share says nothing about the member that has received it.
+    const share = slots.filter(isWanted);
+    const failures = share.length < quota ? [] : share.map((slot) => slot.failures);
+    this.#standAside.update(failures, new Set(this.runs.values()), member.substitute !== undefined);
+    const isStandingAside = !this.#isDue(this.#standAside.untilMs);
     const spent = [...kept].filter(({ token, spentToken }) => token === spentToken);
     const ready = [...kept].filter((slot) => slot.token !== slot.spentToken && !this.runs.has(slot.id));
     // The longest wait comes first, so that frequent restarts starve no shard.
@@ -92,7 +102,7 @@ export class TaskPool {
       void this.#run(slot, member);
     }
     const stuck = [...this.runs].filter(([, { isStuck }]) => isStuck).map(([id]) => id);
-    const isBlocked = [...this.runs.values()].some(({ session }) => session !== member.session);
+    const isBlocked = isStandingAside || [...this.runs.values()].some(({ session }) => session !== member.session);
     return {
       isLeaving,
       status: { stuck: stuck.slice(0, maxReportedStuck), isSending, isBlocked },
@@ -139,14 +149,16 @@ export class TaskPool {
 
   async #run(slot: Slot, { session }: Member): Promise<void> {
     const { clock, random } = this.#client;
-    const run = new ShardRun(session, this.#name, slot.id, slot.token);
+    const run = new ShardRun<State>(session, this.#name, slot.id, slot.token);
     const startMs = clock.nowMs();
     slot.spentToken = slot.token;
     this.runs.set(slot.id, run);
     const hasFailed = await this.#options.execute(run);
     this.runs.delete(slot.id);
     // A task that has outlasted the longest delay was healthy, so its failure starts a new backoff.
-    if (!hasFailed || clock.nowMs() - startMs > maxRestartDelayMs) slot.failures = 0;
+    const wasHealthy = clock.nowMs() - startMs > maxRestartDelayMs;
+    if (wasHealthy) this.#standAside.resetBackoff();
+    if (wasHealthy || !hasFailed) slot.failures = 0;
     if (hasFailed) slot.failures += 1;
     const initialMs = this.#options.restartDelayMs;
     const backoff = { initialMs, maxMs: Math.max(initialMs, maxRestartDelayMs) };

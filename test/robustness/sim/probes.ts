@@ -120,7 +120,7 @@ export const recipeProbes = [
   ...["canary rejected", "canary widened", "canary joined"],
   ...["item redelivered", "item canceled", "duplicate ID skipped", "addition unconfirmed"],
   ...["message redelivered", "once completed", "singleton moved", "slot run", "barrier passed"],
-  ...["shard moved", "last checkpoint of a shard"],
+  ...["shard moved", "last checkpoint of a shard", "request waited for its task", "member stood aside"],
   ...[
     "write applied unconfirmed",
     "write not applied",

@@ -1,7 +1,6 @@
 // Short uses of shards. A task is a hold of the ledger, so the rules of locks apply to it.
 import { defaultSession, type ShardContext, type Shards, startShards, watchShards } from "../../../../recipes/index.ts";
 import { op, QuorateError } from "../../../../sdk/index.ts";
-import { createDeferred } from "../../../../sdk/internal/abort.ts";
 import type { Actor } from "./actor.ts";
 import { type Context, lockPrefix } from "./call.ts";
 import { isNotApplied, type Owned, type Write } from "./ledger.ts";
@@ -56,9 +55,7 @@ function start(context: Context, actor: Actor, shards: number, { failsOnce = fal
         void checkpoint();
         throw new Error("a planned failure");
       }
-      const aborted = createDeferred<void>();
-      shard.signal.addEventListener("abort", () => aborted.resolve());
-      if (!shard.signal.aborted) await aborted.promise;
+      await shard.serveUntilAborted();
       // Long enough for a rival to take a shard that was released too early.
       await stage.sleep(40);
       await checkpoint();

@@ -155,14 +155,14 @@ export class App {
       }
   }
 
-  /** Calls `assertion` until it passes. Throws its error after about a minute. */
-  async eventually(assertion: () => unknown): Promise<void> {
+  /** Calls `assertion` until it passes. Throws its error after `attempts`, of which there are about two per second. */
+  async eventually(assertion: () => unknown, attempts = 120): Promise<void> {
     for (let attempt = 1; ; attempt++, await this.sleep(1000))
       try {
         await assertion();
         return;
       } catch (error) {
-        if (attempt === 120) throw error;
+        if (attempt === attempts) throw error;
       }
   }
 }
