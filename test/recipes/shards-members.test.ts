@@ -217,3 +217,10 @@ for (const older of ["lives", "was killed", "was paused", "has left"]) {
     if (older === "lives") assert.equal(sharesOf(first, second), "2,2");
   });
 }
+
+simulate("a call that waits for the first member finds the shards of its list", async ({ connect }) => {
+  const observer = await watchShards(await connect(), "s");
+  const waiting = observer.waitForOwner("b");
+  const member = startShards(await connect(), "s", { shards: ["a", "b"] }, serveShard);
+  await Promise.all([waiting, member.waitForOwner("a")]);
+});

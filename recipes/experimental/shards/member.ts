@@ -79,7 +79,7 @@ export class Member implements Disposable {
       if (this.session.lost !== undefined) return;
       const text =
         `several members of ${name} have the same address, ${address}, so calls may not reach the owner of their shard. ` +
-        "Give each member its own address; in a worker of node:cluster, use a second server with listen({ port: 0, exclusive: true })";
+        "Give each member its own address; in a worker of node:cluster, call listen({ port: 0, exclusive: true })";
       warn(text, new QuorateError("CONFLICT", text));
     });
   }

@@ -46,7 +46,7 @@ export interface ShardsOptions extends RecipeOptions, ShardMapOptions {
    * until {@link ShardMap.remove} is called. At most 10,000.
    */
   readonly shards: number | readonly string[];
-  /** Where other processes reach this member: `host:port` or `unix:PATH`. Default: none, so they cannot call it. */
+  /** Where other processes reach this member: `host:port` or `unix:PATH`. No other member may have it. Default: none, so they cannot call it. */
   readonly address?: string | undefined;
   /**
    * How long the members must be unchanged before running tasks move, so that a deploy moves each shard once. Shards
@@ -333,7 +333,9 @@ export class Shards<State = void> extends ShardMap {
       await planner.idle({ timeoutMs: Math.max(0, this.#pool.replanAtMs - client.clock.nowMs()) });
     });
     await writer.run(async () => {
-      const mayAdd = this.keys.count === namedCount && !this.#leaving.signal.aborted;
+      // The first addition also stores the count. A call that saw the count alone would not find its shard.
+      const isFirst = this.keys.count === undefined && this.keys.owners.size === 0;
+      const mayAdd = (isFirst || this.keys.count === namedCount) && !this.#leaving.signal.aborted;
       if (mayAdd && this.#unadded.length > 0) await this.#addInitialIds(ended);
       // The last plan of the planner may be older than the previous write, whose requests it would repeat.
       const next = plan();

@@ -1,7 +1,8 @@
-// Runs the chat server and client of docs/guide/shards.md through a rolling deploy and a kill, under continuous load.
+// Runs the servers of docs/guide/shards.md through a rolling deploy and a kill, under continuous load, and in node:cluster.
 import assert from "node:assert/strict";
+import { writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { test } from "node:test";
+import { type TestContext, test } from "node:test";
 import { watchShards } from "../../../recipes/index.ts";
 import { connect } from "../../../sdk/index.ts";
 import { freePorts } from "../../support/free-ports.ts";
@@ -100,3 +101,65 @@ test("the chat server stores every message once through a rolling deploy and a k
   }
   t.diagnostic(`${chatters.flatMap(({ sent }) => sent).length} messages`);
 });
+
+/** Compiles the example whose tasks load a tenant for 200 ms, and starts a store for it. */
+async function setUpTenants(t: TestContext, edit = (source: string) => source) {
+  const compiled = compile(new Map([["orders.ts", edit(blockWith("shards.md", "startShards<Tenant>"))]]));
+  t.after(() => compiled[Symbol.dispose]());
+  assert.equal(compiled.errors, "");
+  const store = await quorateTarget().start();
+  const client = await connect(store.endpoint);
+  t.after(() => client.close().then(() => store[Symbol.asyncDispose]()));
+  const launch = (file: string): TestProcess =>
+    launchNode([join(compiled.dir, file)], { env: { ...process.env, QUORATECTL_ENDPOINTS: store.endpoint } });
+  return { dir: compiled.dir, launch, tenants: await watchShards(client, "tenants") };
+}
+
+test("no POST fails in a rolling deploy of tasks that load their state", async (t) => {
+  const { launch, tenants } = await setUpTenants(t);
+  const servers: TestProcess[] = [];
+  t.after(() => Promise.all(servers.map((server) => server.kill())));
+  const start = () => servers[servers.push(launch("orders.js")) - 1]!.waitForOutput("order ");
+  for (let i = 0; i < 3; i++) await start();
+  const ids = Array.from({ length: 12 }, (_, i) => `tenant-${i}`);
+  for (const id of ids) await tenants.add(id);
+  let [isDeploying, count] = [true, 0];
+  const callers = ids.map(async (id) => {
+    for (; isDeploying; count++) {
+      const response = await tenants.fetch(id, `/${id}`, { method: "POST" });
+      assert.match(`${response.status} ${await response.text()}`, /^200 order \d+$/);
+    }
+  });
+  const deploy = async (): Promise<void> => {
+    for (const old of [...servers]) {
+      await start();
+      old.signal("SIGTERM");
+      assert.deepEqual([await old.closed, old.stderr], [[0, null], ""]);
+    }
+  };
+  await Promise.all([...callers, deploy().finally(() => (isDeploying = false))]);
+  t.diagnostic(`${count} requests`);
+});
+
+for (const exclusive of [true, false]) {
+  test(`workers of node:cluster ${exclusive ? "have their own addresses" : "that share a port warn"}`, async (t) => {
+    const edit = (source: string): string =>
+      source
+        .replace("exclusive: true", `exclusive: ${exclusive}`)
+        .replace('name: "orders",', 'name: "orders", session: { ttl: "5s" },');
+    const { dir, launch, tenants } = await setUpTenants(t, edit);
+    writeFileSync(
+      join(dir, "primary.js"),
+      'import cluster from "node:cluster";\n' +
+        'if (cluster.isPrimary) for (let i = 0; i < 4; i++) cluster.fork();\nelse await import("./orders.js");\n',
+    );
+    // The workers exit with their primary.
+    const primary = launch("primary.js");
+    t.after(() => primary.kill());
+    await waitFor("four members", () => tenants.keys.members.size === 4, 60_000);
+    const addresses = new Set([...tenants.keys.members.values()].map(({ address }) => address));
+    assert.equal(addresses.size, exclusive ? 4 : 1);
+    if (exclusive) assert.equal((await tenants.fetch("globex", "/globex", { method: "POST" })).status, 200);
+    else await waitFor("the warning", () => /the same address.*exclusive: true/.test(primary.stderr), 60_000);
+  });
+}
