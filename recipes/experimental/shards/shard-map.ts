@@ -322,7 +322,7 @@ export class ShardMap
 
 /**
  * Returns a live view of the owners once it has loaded, for a process that calls them but runs no task. It needs read
- * permission on `<name>/`, and write permission only to add and remove shards.
+ * permission on `<name>//shards/`, and write permission only to add and remove shards.
  *
  * @throws {TimeoutError} `timeout` (default: 30 s) elapsed.
  *

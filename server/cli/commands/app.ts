@@ -68,7 +68,9 @@ const registrationOf = ({ flags, namespace }: CommandContext, name: string): str
 function needsNewFile(context: CommandContext, name: string, before: readonly RolePermission[]): boolean {
   if (context.flags.isSet("output") || context.flags.isSet("ttl")) return true;
   const keys = new Set(grantsOf(context, name).map(({ key }) => key));
-  const losesRegistration = before.some(({ key }) => key.endsWith(`/${name}/`) && !keys.has(key));
+  const losesRegistration = before.some(
+    ({ type, key }) => type !== "read" && key.endsWith(`/${name}/`) && !keys.has(key),
+  );
   return losesRegistration || !before.some(({ key }) => key === registrationOf(context, name));
 }
 
@@ -93,9 +95,11 @@ const create: Command = {
     "Example: quorate app create shop --calls billing,search --config releases/shop --values jobs/nightly",
   flags: [
     flag.list("calls", "Services that it resolves or calls"),
-    flag.list("config", "Configurations whose releases it loads"),
+    flag.list("calls-shards", "Shards whose owners it finds or calls with watchShards, read-only"),
+    flag.list("config", "Configurations whose releases it loads with releaseSource"),
+    flag.list("plain-config", "Configuration keys or prefixes that clusterSource reads, without the final slash"),
     flag.list("keys", "Prefixes of the keys that it reads and writes, without the final slash"),
-    flag.list("locks", "Locks, elections, semaphores, shards, queues and topics that it uses"),
+    flag.list("locks", "Locks, elections, semaphores, queues and topics that it uses, and shards that it runs"),
     flag.list("values", "Counters, shared values, barriers, schedules and run-once jobs that it uses"),
     ...fileFlags,
     flag.boolean("yes", "Take permissions away and share keys without confirmation"),

@@ -1,4 +1,5 @@
 // The permissions that the flags of `app create` stand for, and how they differ from those that applications have.
+import { shardsPrefix } from "../../../recipes/internal.ts";
 import type { Client, RolePermission } from "../../../sdk/index.ts";
 import { parseServicePrefix } from "../../../sdk/internal/service-prefix.ts";
 import { prefixEnd } from "../../../sdk/internal.ts";
@@ -25,6 +26,9 @@ const needs: { readonly [flag: string]: (name: string) => readonly Grant[] } = {
   keys: (name) => [prefix("readwrite", name)],
   locks: (name) => [prefix("readwrite", name)],
   values: (name) => [{ type: "readwrite", key: name, isPrefix: false }, prefix("readwrite", name)],
+  "plain-config": (name) => [{ type: "read", key: name, isPrefix: false }, prefix("read", name)],
+  // Not all of `<name>/`, where the tasks may store their data.
+  "calls-shards": (name) => [{ type: "read", key: shardsPrefix(name), isPrefix: true }],
 };
 
 export function checkName(name: string): string {
@@ -107,9 +111,13 @@ function overlap(a: RolePermission, b: RolePermission): boolean {
   return containsStart(a, b) || containsStart(b, a);
 }
 
+/** Whether `reader` is the permission of a caller of shards, and `writer` is that of their members. */
+const callsShards = (reader: RolePermission, writer: RolePermission): boolean =>
+  reader.type === "read" && reader.key === shardsPrefix(writer.key.replace(/\/$/, ""));
+
 /**
  * Describes the effects of `wanted` that need confirmation: access that the application loses, and new access to keys
- * that it shares with another application, if either may write them. Resolving a service is not reported.
+ * that it shares with another application, if either may write them. Calling a service or shards is not reported.
  */
 export function riskyChanges(
   { flags, namespace }: CommandContext,
@@ -130,7 +138,9 @@ export function riskyChanges(
     overlap(own, other) &&
     (own.type !== "read" || other.type !== "read") &&
     !resolves(own, other, otherUser) &&
-    !resolves(other, own, wanted.user);
+    !resolves(other, own, wanted.user) &&
+    !callsShards(own, other) &&
+    !callsShards(other, own);
   for (const added of wanted.permissions.filter((permission) => !allows(before, permission))) {
     for (const other of applications.filter(({ user }) => user !== wanted.user)) {
       const shared = other.permissions.find((permission) => conflict(added, permission, other.user));

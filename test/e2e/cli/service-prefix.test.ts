@@ -184,7 +184,12 @@ test("the file of an application has the prefix of its role, also after a change
     ]);
     assert.equal(stdout.toString(), "10.0.0.1:80\n");
   }
-  for (const flag of ["--keys=services", "--locks=services/billing"]) {
+  for (const flag of [
+    "--keys=services",
+    "--locks=services/billing",
+    "--plain-config=services",
+    "--calls-shards=services/billing",
+  ]) {
     assert.match(
       (await run("app", "create", "other", "--output=-", flag)).stderr,
       /overlaps with the service registry/,

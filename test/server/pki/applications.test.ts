@@ -206,6 +206,7 @@ test("changing permissions issues a certificate only if the application needs a 
     return JSON.parse(await asRoot(founder, "cert", "list")).length;
   };
   assert.equal(await countAfter(), 1);
+  assert.equal(await countAfter("--plain-config=config/shop"), 1);
   assert.equal(await countAfter("--keys=shop"), 1);
   assert.equal(await mustRunCli("--context=./shop.context.json", "put", "shop/a", "1"), "OK\n");
   assert.equal(await countAfter("--service-prefix=none"), 2);
