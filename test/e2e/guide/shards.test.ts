@@ -148,13 +148,13 @@ for (const exclusive of [true, false]) {
         .replace("exclusive: true", `exclusive: ${exclusive}`)
         .replace('name: "orders",', 'name: "orders", session: { ttl: "5s" },');
     const { dir, launch, tenants } = await setUpTenants(t, edit);
+    const setup = JSON.stringify({ exec: join(dir, "orders.js") });
     writeFileSync(
-      join(dir, "primary.js"),
-      'import cluster from "node:cluster";\n' +
-        'if (cluster.isPrimary) for (let i = 0; i < 4; i++) cluster.fork();\nelse await import("./orders.js");\n',
+      join(dir, "primary.cjs"),
+      `const cluster = require("node:cluster"); cluster.setupPrimary(${setup}); for (let i = 0; i < 4; i++) cluster.fork();`,
     );
     // The workers exit with their primary.
-    const primary = launch("primary.js");
+    const primary = launch("primary.cjs");
     t.after(() => primary.kill());
     await waitFor("four members", () => tenants.keys.members.size === 4, 60_000);
     const addresses = new Set([...tenants.keys.members.values()].map(({ address }) => address));

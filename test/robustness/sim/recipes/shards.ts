@@ -25,20 +25,20 @@ interface Task {
   isLoaded: boolean;
 }
 
-export const shards: Workload = (cluster) => {
-  const { note, truth } = cluster.world;
-  const members = new Map<App, Shards<Task>>();
+/** Checks each start of a task, and each request. */
+class Tasks {
   /** The latest task of each shard. */
-  const latest = new Map<string, Task>();
-  const warnedOfAddress = new Set<Shards<Task>>();
-  let isNamed: boolean | undefined;
-  let mistake: Mistake | undefined;
-  const isBrokenHost = (app: App): boolean => mistake === "broken host" && app.host === "a";
-  const isBrokenShard = (id: string): boolean => mistake === "broken shard" && id === "0";
+  readonly latest = new Map<string, Task>();
+  readonly #world: SimCluster["world"];
 
-  function begin(app: App, shard: ShardContext<Task>): Task {
+  constructor({ world }: SimCluster) {
+    this.#world = world;
+  }
+
+  begin(app: App, shard: ShardContext<Task>): Task {
+    const { note, truth } = this.#world;
     const { id, token, signal } = shard;
-    const previous = latest.get(id);
+    const previous = this.latest.get(id);
     assert(!signal.aborted, `a task of shard ${id} starts with an aborted signal`);
     if (previous !== undefined) {
       assert(previous.shard.token < token, `token ${token} of shard ${id} follows ${previous.shard.token}`);
@@ -51,9 +51,63 @@ export const shards: Workload = (cluster) => {
       assert(previous.app.wasPaused || previous.shard.signal.aborted, `two tasks believe that they own shard ${id}`);
     }
     const task = { app, shard, users: 1, isLoaded: false };
-    latest.set(id, task);
+    this.latest.set(id, task);
     return task;
   }
+
+  async request(app: App, member: Shards<Task>, id: string): Promise<void> {
+    const before = member.running.includes(id) ? this.latest.get(id)! : undefined;
+    const wasLoading = before?.isLoaded === false;
+    const handle = async (task: Task, { token }: ShardContext<Task>): Promise<void> => {
+      assert.equal(this.latest.get(id)!.shard.token, token, "a former owner accepts a request");
+      assert(this.latest.get(id)!.isLoaded, "a request runs before its task is ready");
+      assert.equal(task, this.latest.get(id), "a request gets the state of another task");
+      if (wasLoading) this.#world.note("request waited for its task");
+      task.users++;
+      await app.dwell(3000);
+      task.users--;
+    };
+    if (await member.runLocal(id, handle, { timeout: "10m" })) return;
+    assert(before?.app !== app || before.shard.signal.aborted, "a request is refused although its task runs");
+  }
+
+  /** Checks that `working` run all shards in even shares, with the remainder where the hash puts it. */
+  assertBalanced(
+    working: readonly Shards<Task>[],
+    all: readonly string[],
+    isBrokenShard: (id: string) => boolean,
+  ): void {
+    const served = working.flatMap((member) => member.running).filter((id) => !isBrokenShard(id));
+    assert.deepEqual(
+      served.sort(),
+      all.filter((id) => !isBrokenShard(id)),
+      "not every shard runs once",
+    );
+    for (const id of served) {
+      const { isLoaded, shard } = this.latest.get(id)!;
+      assert(isLoaded && !shard.signal.aborted, "a task is loading or stopping");
+    }
+    const owners = working.map((member) => all.filter((id) => member.ownerOf(id)?.isLocal));
+    const shares = owners.map(({ length }) => length);
+    assert(Math.max(...shares) - Math.min(...shares) <= 1, `uneven shares: ${shares}`);
+    const ranked = owners
+      .filter(({ length }) => length > 0)
+      .map((own) => ({ share: own.length, hash: hashOf(working[0]!.keys.owners.get(own[0]!)!.member!) }))
+      .sort((a, b) => a.hash.localeCompare(b.hash))
+      .map(({ share }) => share);
+    assert.deepEqual(ranked, ranked.toSorted().reverse(), "the remainder does not follow the hash");
+  }
+}
+
+export const shards: Workload = (cluster) => {
+  const { note } = cluster.world;
+  const members = new Map<App, Shards<Task>>();
+  const tasks = new Tasks(cluster);
+  const warnedOfAddress = new Set<Shards<Task>>();
+  let isNamed: boolean | undefined;
+  let mistake: Mistake | undefined;
+  const isBrokenHost = (app: App): boolean => mistake === "broken host" && app.host === "a";
+  const isBrokenShard = (id: string): boolean => mistake === "broken shard" && id === "0";
 
   function start(app: App): Shards<Task> {
     mistake ??= app.pick(mistakes);
@@ -72,7 +126,7 @@ export const shards: Workload = (cluster) => {
         startsPerSecond: 5,
       },
       async (shard) => {
-        const task = begin(app, shard);
+        const task = tasks.begin(app, shard);
         try {
           await app.dwell();
           if (isBrokenHost(app) || isBrokenShard(shard.id)) throw planned;
@@ -92,49 +146,10 @@ export const shards: Workload = (cluster) => {
     });
   }
 
-  async function request(app: App, member: Shards<Task>, id: string): Promise<void> {
-    const before = member.running.includes(id) ? latest.get(id)! : undefined;
-    const wasLoading = before?.isLoaded === false;
-    const handle = async (task: Task, { token }: ShardContext<Task>): Promise<void> => {
-      assert.equal(latest.get(id)!.shard.token, token, "a former owner accepts a request");
-      assert(latest.get(id)!.isLoaded, "a request runs before its task is ready");
-      assert.equal(task, latest.get(id), "a request gets the state of another task");
-      if (wasLoading) note("request waited for its task");
-      task.users++;
-      await app.dwell(3000);
-      task.users--;
-    };
-    if (await member.runLocal(id, handle, { timeout: "10m" })) return;
-    assert(before?.app !== app || before.shard.signal.aborted, "a request is refused although its task runs");
-  }
-
-  /** Checks that `working` run all shards in even shares, with the remainder where the hash puts it. */
-  function assertBalanced(working: readonly Shards<Task>[], all: readonly string[]): void {
-    const served = working.flatMap((member) => member.running).filter((id) => !isBrokenShard(id));
-    assert.deepEqual(
-      served.sort(),
-      all.filter((id) => !isBrokenShard(id)),
-      "not every shard runs once",
-    );
-    for (const id of served) {
-      const { isLoaded, shard } = latest.get(id)!;
-      assert(isLoaded && !shard.signal.aborted, "a task is loading or stopping");
-    }
-    const owners = working.map((member) => all.filter((id) => member.ownerOf(id)?.isLocal));
-    const shares = owners.map(({ length }) => length);
-    assert(Math.max(...shares) - Math.min(...shares) <= 1, `uneven shares: ${shares}`);
-    const ranked = owners
-      .filter(({ length }) => length > 0)
-      .map((own) => ({ share: own.length, hash: hashOf(working[0]!.keys.owners.get(own[0]!)!.member!) }))
-      .sort((a, b) => a.hash.localeCompare(b.hash))
-      .map(({ share }) => share);
-    assert.deepEqual(ranked, ranked.toSorted().reverse(), "the remainder does not follow the hash");
-  }
-
   return {
     async run(app) {
       let member = start(app);
-      const requests = app.repeat(300, () => request(app, member, app.pick(ids)));
+      const requests = app.repeat(300, () => tasks.request(app, member, app.pick(ids)));
       await app.repeat(8000, async () => {
         if (isNamed && app.random.below(2) === 0) return member[app.pick(["add", "remove"] as const)](app.pick(ids));
         await member.close();
@@ -150,7 +165,7 @@ export const shards: Workload = (cluster) => {
       const everyMember = live.map(([, member]) => member);
       const converge = (working: readonly Shards<Task>[]): Promise<void> =>
         app.eventually(() => {
-          assertBalanced(working, map.ids);
+          tasks.assertBalanced(working, map.ids, isBrokenShard);
           assert.equal(map.keys.members.size, live.length, "a member key is left");
           assert.equal(map.keys.owners.size, map.ids.length, "an owner key is left");
         }, 400);
