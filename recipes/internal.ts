@@ -13,6 +13,6 @@ export { isAllowed } from "./internal/denied-lease.ts";
 export { classifyKey, isFlatLock, type RecipeKey } from "./internal/key-classifier.ts";
 export { waitForCluster } from "./internal/waiting.ts";
 export { decodeLimit, decodeSharedLimit, sharedLimitKey } from "./lock/permit-limit.ts";
-export { type HolderInfo, parseHolder } from "./ownership/contenders.ts";
+export { type HolderInfo, jobOf, parseHolder } from "./ownership/contenders.ts";
 export { inspectLeasedInstances, type LeasedInstance } from "./registry/catalog/inspection.ts";
 export type { MergedInstance } from "./registry/catalog/service-instance.ts";

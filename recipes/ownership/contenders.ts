@@ -69,7 +69,8 @@ export function describeHolder(client: Client, label: string | undefined, detail
   const wallMs = client.clock.wallMs();
   if (cached.wallMs !== wallMs) {
     cached.wallMs = wallMs;
-    cached.fields = { host: hostname(), pid: process.pid, since: new Date(wallMs).toISOString() };
+    const since = new Date(wallMs).toISOString();
+    cached.fields = { host: hostname(), pid: process.pid, since, service: client.serviceName };
     cached.value = JSON.stringify(cached.fields);
   }
   if (label === undefined && details === undefined) return cached.value;
@@ -81,11 +82,24 @@ export function describeHolder(client: Client, label: string | undefined, detail
  */
 export function parseHolder(value: string): HolderInfo | undefined {
   // Another client's lock has no such fields: etcdctl and Go store an empty value.
-  const { host, pid, since, label } = parseFields(value);
+  const { host, pid, since, label, service } = parseFields(value);
   if (typeof host !== "string" || typeof pid !== "number" || typeof since !== "string") return undefined;
   const requestedAt = new Date(since);
   if (Number.isNaN(requestedAt.getTime())) return undefined;
-  return { host, pid, requestedAt, ...(typeof label === "string" ? { label } : {}) };
+  return {
+    host,
+    pid,
+    requestedAt,
+    ...(typeof label === "string" ? { label } : {}),
+    ...(typeof service === "string" ? { service } : {}),
+  };
+}
+
+/** Returns the kind of job that a candidate's value belongs to. Without its field, the value is that of a mutex. */
+export function jobOf(value: string): "singleton" | "schedule" | undefined {
+  if (parseHolder(value) === undefined) return undefined;
+  const { singleton, schedule } = parseFields(value);
+  return schedule !== undefined ? "schedule" : singleton === true ? "singleton" : undefined;
 }
 
 /** A key in a wait queue. */
@@ -137,7 +151,7 @@ export interface LockContender {
   readonly leaseId: bigint;
   /** The key's create revision: its position in the queue, and the fencing token of its first holder. */
   readonly token: bigint;
-  /** Host, process and label; `undefined` for other client libraries, which do not store them. */
+  /** Host, process, label and service; `undefined` for other client libraries, which do not store them. */
   readonly info:
     | {
         readonly host: string;
@@ -145,6 +159,8 @@ export interface LockContender {
         /** When the process requested the lock, by its own clock. Informational only. */
         readonly requestedAt: Date;
         readonly label?: string;
+        /** The `name` that the process passed to {@link connectService}. */
+        readonly service?: string;
       }
     | undefined;
 }

@@ -162,7 +162,7 @@ export class Singleton
     for (let failures = 0; !signal.aborted; ) {
       try {
         this.#report("waiting");
-        const value = describeHolder(this.#client, this.#label, this.#scheduler?.details);
+        const value = describeHolder(this.#client, this.#label, this.#scheduler?.details ?? { singleton: true });
         const leadership = await this.#election.campaign(value, { signal });
         const wasAborted = await this.#lead(leadership);
         failures = 0;
