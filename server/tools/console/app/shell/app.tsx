@@ -7,7 +7,7 @@ import { reconnectDelay } from "../lib/load.ts";
 import { Link, path } from "../lib/router.tsx";
 import { EmptyState } from "../ui/empty-state.tsx";
 import { Toasts } from "../ui/toasts.tsx";
-import { HeaderControls } from "./header-controls.tsx";
+import { FooterControls, HeaderControls } from "./header-controls.tsx";
 import { LoginDialog } from "./login-dialog.tsx";
 import { pages } from "./pages.ts";
 
@@ -102,6 +102,7 @@ export function App(): JSX.Element {
           <entry.page rest={rest.filter((part) => part !== "")} />
         )}
       </main>
+      <FooterControls />
       {state?.isLoginRequired && <LoginDialog />}
       <Toasts />
     </div>

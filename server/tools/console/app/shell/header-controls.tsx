@@ -1,9 +1,10 @@
-// Header controls: language, theme, current user and logout.
+// Controls of the shell: namespace, current user and logout in the header; language and theme in the footer.
 
 import type { JSX } from "preact";
 import { logOut, session } from "../lib/api.ts";
 import { type Language, language, languages, texts } from "../lib/language.ts";
 import { Select } from "../ui/choice.tsx";
+import { TruncatedText } from "../ui/truncated-text.tsx";
 import { theme } from "./preferences.ts";
 
 const text = texts({
@@ -31,13 +32,13 @@ const text = texts({
 });
 
 export function HeaderControls(): JSX.Element {
-  const { readOnly, readOnlyHint, themes } = text();
+  const { readOnly, readOnlyHint } = text();
   const state = session.value;
   return (
     <div class="account">
       {state?.namespace !== undefined && (
         <span class="badge" title={text().namespaceHint}>
-          {text().namespace} {state.namespace}
+          {text().namespace} <TruncatedText>{state.namespace}</TruncatedText>
         </span>
       )}
       {state !== undefined && !state.canWrite && (
@@ -45,6 +46,22 @@ export function HeaderControls(): JSX.Element {
           {readOnly}
         </span>
       )}
+      {state?.user !== undefined && (
+        <>
+          <strong title={state.user}>{state.user}</strong>
+          <button type="button" onClick={() => void logOut()}>
+            {text().logOut}
+          </button>
+        </>
+      )}
+    </div>
+  );
+}
+
+export function FooterControls(): JSX.Element {
+  const { themes } = text();
+  return (
+    <footer class="preferences">
       <select
         aria-label={text().language}
         value={language.value}
@@ -59,14 +76,6 @@ export function HeaderControls(): JSX.Element {
         ))}
       </select>
       <Select label={text().theme} options={themes} value={theme.value} onChange={(next) => (theme.value = next)} />
-      {state?.user !== undefined && (
-        <>
-          <strong>{state.user}</strong>
-          <button type="button" onClick={() => void logOut()}>
-            {text().logOut}
-          </button>
-        </>
-      )}
-    </div>
+    </footer>
   );
 }
