@@ -52,7 +52,11 @@ export async function explain(
   try {
     const found = await explainers[kind](context);
     if (found !== undefined) return await attribute(context, found);
-    // The election of a singleton or schedule has the keys and values of a lock, and its leader is the holder.
+    // Singletons and schedules are elections, but users also look for them as locks.
+    const election = kind === "lock" ? await explainElection(context) : undefined;
+    if (election?.findings.some(({ code }) => code === "election.singleton" || code === "election.schedule"))
+      return await attribute(context, election);
+    // In an older SDK, a singleton has the keys and values of a lock, and its leader is the holder.
     const lock = kind === "election" ? await explainLock(context) : undefined;
     if (lock?.parties.some(({ role }) => role === "present")) return lock;
     return { ...nothing, findings: [absence(context, kind), ...(await findNear(context, kind))] };

@@ -32,6 +32,8 @@ export const messagesZh = {
 
   // --- elections ---
   "election.none": "{name} 没有领导者，也没有候选者。",
+  "election.singleton": "{name} 是单例任务，由其领导者运行。",
+  "election.schedule": "{name} 是定时任务，由其领导者启动每次运行。",
   "election.leader": "{value} 是 {name} 的领导者，任期编号为 {epoch}。",
   "election.candidate": "{value} 排在第 {place} 位。",
   "election.before": "在此之前的领导者是 {value}，直到修订版本 {revision}。",
@@ -62,6 +64,7 @@ export const messagesZh = {
   "shards.unowned": "{count} 个分片没有持有者（{ids}）。如果持续如此，请检查各成员的日志。",
   "shards.noMember": "{count} 个分片没有持有者（{ids}）。当前没有任何成员，请启动一个。",
   "shards.member": "{who} 是成员，持有 {count} 个分片。",
+  "shards.blocked": "{who} 不接收分片，因为其任务持续失败，或已丢失会话的任务仍在运行。请检查该进程的日志。",
   "shards.leaving": "{who} 已不是成员，但仍持有以下分片：{ids}。如果其关闭过程已挂起，请终止该进程。",
   "shards.stuck": "{who} 上以下分片的任务未响应中止信号：{ids}。在任务返回或进程终止之前，这些分片无法迁移。",
   "shards.failing": "分片 {id} 的任务已在 {who} 上重启，最近一次重启前连续失败 {failures} 次。请检查该进程的日志。",

@@ -33,6 +33,8 @@ export const texts = {
 
   // --- elections ---
   "election.none": "Election {name} has no leader and no candidates.",
+  "election.singleton": "{name} is a singleton. Its leader runs the task.",
+  "election.schedule": "{name} is a schedule. Its leader starts the runs.",
   "election.leader": "{value} is the leader of {name} (epoch {epoch}).",
   "election.candidate": "{value} is a candidate at position {place}.",
   "election.before": "{value} was the leader until revision {revision}.",
@@ -68,6 +70,8 @@ export const texts = {
   "shards.unowned": "Shards without an owner: {count} ({ids}). If this lasts, check the logs of the members.",
   "shards.noMember": "Shards without an owner: {count} ({ids}). Start a member, because there is none.",
   "shards.member": "{who} is a member. Owned shards: {count}.",
+  "shards.blocked":
+    "{who} takes no shards, because its tasks keep failing or tasks of a lost session still run. Check the log of that process.",
   "shards.leaving":
     "{who} is no longer a member, but still owns these shards: {ids}. If its shutdown hangs, stop that process.",
   "shards.stuck":

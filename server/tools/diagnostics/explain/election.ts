@@ -1,6 +1,11 @@
-// Explains an election: its leader, candidates and previous leaders.
-import { isContender, parseHolder } from "../../../../recipes/ownership/contenders.ts";
-import { formatLeaseId } from "../../../../sdk/internal.ts";
+// Explains an election: its leader, candidates and previous leaders. Singletons and schedules are elections too.
+import {
+  type Contender,
+  isContender,
+  jobOf,
+  parseHolder,
+  toLockContender,
+} from "../../../../recipes/ownership/contenders.ts";
 import { finding } from "../finding.ts";
 import {
   type ExplainContext,
@@ -9,30 +14,39 @@ import {
   maxListed,
   outlivedBy,
   type Participant,
+  participantOf,
   readPast,
   textOf,
   withLease,
+  withService,
 } from "./explanation.ts";
+import { readServices } from "./holder-service.ts";
+import { isLockValue } from "./names.ts";
 import { readKeysBelow, readWaitQueue } from "./wait-queue.ts";
 
 /** Returns `undefined` if no election has used the name recently. */
 export async function explainElection(context: ExplainContext): Promise<Explanation | undefined> {
-  const { name } = context;
+  const { client, name, signal } = context;
   const below = await readKeysBelow(context, `${name}/`);
   const contenders = await readWaitQueue(context, below);
-  if (contenders[0] !== undefined && isOfLock(contenders[0].value)) return undefined;
+  const currentJob = jobAmong(contenders.map(({ value }) => value));
+  if (contenders[0] !== undefined && currentJob === undefined && isLockValue(contenders[0].value)) return undefined;
   const { departures, remarks } = await readPast(context, `${name}/`);
   const past = departures.flatMap(({ key, revision, last }): readonly Participant[] => {
     if (last === undefined || !isContender(name, last)) return [];
     const value = textOf(last.value);
-    if (isOfLock(value)) return [];
+    if (isLockValue(value)) return [];
     const candidate = { key, value, leaseId: last.leaseId, token: last.createRevision };
     return [{ ...toParticipant("past", candidate), untilRevision: Number(revision) }];
   });
   if (contenders.length === 0 && past.length === 0 && below.remarks.length === 0) return undefined;
-  const [first, ...others] = contenders;
-  const leader = first === undefined ? undefined : await withLease(toParticipant("present", first), context);
-  const candidates = others.map((candidate) => toParticipant("waiting", candidate));
+  const pastValues = departures.flatMap(({ last }) => (last && isContender(name, last) ? [textOf(last.value)] : []));
+  const job = contenders.length > 0 ? currentJob : jobAmong(pastValues);
+  const services = await readServices(client, contenders.slice(0, 1 + maxListed).map(toLockContender), signal);
+  const [first, ...candidates] = contenders.map((contender, index) =>
+    toParticipant(index === 0 ? "present" : "waiting", contender, services.get(contender.leaseId)),
+  );
+  const leader = first && (await withLease(first, context));
   const parties = [...(leader === undefined ? [] : [leader]), ...candidates, ...past];
   const earlier = past
     .filter((participant) => outlivedBy(participant, parties).length === 0)
@@ -40,6 +54,7 @@ export async function explainElection(context: ExplainContext): Promise<Explanat
   // A truncated listing does not prove that there is no leader.
   const noLeader = below.remarks.length === 0 ? [finding("warning", "election.none", { name })] : [];
   const findings = [
+    ...(job === undefined ? [] : [finding("note", `election.${job}`, { name })]),
     ...(leader === undefined
       ? noLeader
       : [
@@ -58,10 +73,10 @@ export async function explainElection(context: ExplainContext): Promise<Explanat
   return { kind: "election", name, isThere: true, findings, parties };
 }
 
-/** Locks have the same key layout, but their value is empty or a holder record. */
-const isOfLock = (value: string): boolean => value === "" || parseHolder(value) !== undefined;
+/** One candidate is enough, because the value of a singleton in an older SDK is that of a mutex. */
+const jobAmong = (values: readonly string[]) => values.map(jobOf).find((job) => job !== undefined);
 
-const toParticipant = (
-  role: Participant["role"],
-  { key, value, leaseId, token }: { key: string; value: string; leaseId: bigint; token: bigint },
-): Participant => ({ role, key, who: value, token: Number(token), leaseId: formatLeaseId(leaseId) });
+function toParticipant(role: Participant["role"], contender: Contender, service?: string): Participant {
+  const participant = participantOf(role, toLockContender(contender), service);
+  return parseHolder(contender.value) ? participant : { ...participant, who: withService(contender.value, service) };
+}

@@ -5,6 +5,7 @@ import {
   isChildKey,
   isContender,
   isSessionKey,
+  jobOf,
   type LockContender,
   toLockContender,
 } from "../../../../recipes/ownership/contenders.ts";
@@ -23,8 +24,11 @@ import {
   participantOf,
   readPast,
   secondsSince,
+  textOf,
   withLease,
 } from "./explanation.ts";
+import { readServices } from "./holder-service.ts";
+import { isLockValue } from "./names.ts";
 import { type KeysBelow, readKeysBelow, readWaitQueue } from "./wait-queue.ts";
 
 /** The holders and waiters of a lock of any type. */
@@ -39,7 +43,7 @@ interface Queue {
 
 /** Returns `undefined` if no lock has used the name recently. */
 export async function explainLock(context: ExplainContext): Promise<Explanation | undefined> {
-  const { name } = context;
+  const { client, name, signal } = context;
   const prefix = `${name}/`;
   const below = await readKeysBelow(context, prefix);
   const { keys } = below;
@@ -49,19 +53,23 @@ export async function explainLock(context: ExplainContext): Promise<Explanation 
     (await readMutex(context, below));
   if (queue === undefined) return undefined;
   const { departures, remarks } = await readPast(context, prefix);
+  const latest = departures.find(({ last }) => last !== undefined && isOfLock(name, last))?.last;
+  if (queue.holders.length === 0 && latest !== undefined && jobOf(textOf(latest.value)) !== undefined) return undefined;
   const past = departures.flatMap(({ key, revision, last }) => {
     if (last === undefined || !isOfLock(name, last)) return [];
     const { leaseId, createRevision: token, value } = last;
     // Skip election candidates, which have the same key layout.
-    if (isContender(name, last) && value.length > 0 && holderOf(value) === undefined) return [];
+    if (isContender(name, last) && !isLockValue(textOf(value))) return [];
     return [
       { ...participantOf("past", { key, leaseId, token, info: holderOf(value) }), untilRevision: Number(revision) },
     ];
   });
-  const waiters = queue.waiters.map((waiter) => participantOf("waiting", waiter));
+  const listed = [...queue.holders.slice(0, maxListed), ...queue.waiters.slice(0, maxListed)];
+  const services = await readServices(client, listed, signal);
+  const waiters = queue.waiters.map((waiter) => participantOf("waiting", waiter, services.get(waiter.leaseId)));
   const holders = await Promise.all(
     queue.holders.map((holder, index) => {
-      const participant = participantOf("present", holder);
+      const participant = participantOf("present", holder, services.get(holder.leaseId));
       return index < maxListed ? withLease(participant, context) : participant;
     }),
   );
@@ -94,6 +102,7 @@ async function readMutex(context: ExplainContext, below: KeysBelow): Promise<Que
   const [holder, ...waiters] = contenders.map(toLockContender);
   // Elections have the same key layout. A lock's value is empty or a holder record.
   if (holder !== undefined && holder.info === undefined && contenders[0]?.value !== "") return undefined;
+  if (contenders.some(({ value }) => jobOf(value) !== undefined)) return undefined;
   return { holders: holder === undefined ? [] : [holder], waiters, kind: [], isIn: (_, ahead) => ahead.length === 0 };
 }
 

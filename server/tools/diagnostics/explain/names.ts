@@ -1,7 +1,7 @@
 // Infers which recipe a key belongs to, and suggests similar names for a name that does not exist.
 
 import { classifyKey } from "../../../../recipes/internal.ts";
-import { isContender, parseHolder } from "../../../../recipes/ownership/contenders.ts";
+import { isContender, jobOf, parseHolder } from "../../../../recipes/ownership/contenders.ts";
 import type { KeyWithLease } from "../../../../recipes/ownership/waiter-spec.ts";
 import { isRegistration, toEntry } from "../../../../recipes/registry/records/registry-entry.ts";
 import { bytesCodec, type Client, type KeyRange } from "../../../../sdk/index.ts";
@@ -39,6 +39,10 @@ function guess(info: KeyWithLease): Guess {
   return slash <= 0 ? { name: key, kind: "key", info } : { name: key.slice(0, slash), kind: "unknown", info };
 }
 
+/** Locks have the key layout of elections, but their value is empty or a holder record that is not a job's. */
+export const isLockValue = (value: string): boolean =>
+  value === "" || (parseHolder(value) !== undefined && jobOf(value) === undefined);
+
 async function resolveKind(
   client: Client,
   { name, kind, info }: Guess,
@@ -47,8 +51,7 @@ async function resolveKind(
   if (kind !== "unknown") return { kind, name };
   const value = (await client.kv.get(info.keyBytes, { codec: bytesCodec, signal }))?.value ?? new Uint8Array(0);
   if (isContender(name, info)) {
-    const isLock = value.length === 0 || parseHolder(textOf(value)) !== undefined;
-    return { kind: isLock ? "lock" : "election", name };
+    return { kind: isLockValue(textOf(value)) ? "lock" : "election", name };
   }
   const entry = toEntry(client, { ...info, value });
   const isService = entry?.type === "endpoint" && isRegistration(client, entry);
