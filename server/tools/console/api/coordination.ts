@@ -98,7 +98,7 @@ function toRow(view: LockView, locks: LockState, clock: Clock): LockRow {
 }
 
 function toContenderInfo(view: LockView, name: string, contender: Contender, clock: Clock): ContenderInfo {
-  const { key, leaseId, token, info, value, wants, remainingMs, ttlMs } = contender;
+  const { key, leaseId, token, info, value, service, wants, remainingMs, ttlMs } = contender;
   // By the clock of the contender.
   const since = info?.requestedAt;
   const observation = view.observationOf(name, contender);
@@ -108,6 +108,7 @@ function toContenderInfo(view: LockView, name: string, contender: Contender, clo
     leaseId: formatLeaseId(leaseId),
     token: token.toString(),
     ...(info && { host: info.host, processId: info.pid, label: info.label }),
+    ...(service === undefined ? {} : { service }),
     ...(value === undefined ? {} : { value }),
     ...(wants === undefined ? {} : { wants }),
     ageMs:

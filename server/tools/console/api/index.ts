@@ -9,6 +9,7 @@ import { overviewRoutes } from "./overview.ts";
 import { rbacRoutes } from "./rbac.ts";
 import { securityRoutes } from "./security.ts";
 import { serviceRoutes } from "./services.ts";
+import { shardRoutes } from "./shards.ts";
 import { transferRoutes } from "./transfer.ts";
 
 export const routes: readonly Route[] = [
@@ -16,6 +17,7 @@ export const routes: readonly Route[] = [
   serviceRoutes,
   configRoutes,
   coordinationRoutes,
+  shardRoutes,
   explanationRoutes,
   leaseRoutes,
   keyRoutes,

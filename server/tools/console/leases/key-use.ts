@@ -1,5 +1,5 @@
 // Infers the purpose of a leased key from its layout and its value, for display only.
-import { classifyKey } from "../../../../recipes/internal.ts";
+import { classifyKey, jobOf } from "../../../../recipes/internal.ts";
 import { type JsonFields, parseFields } from "../../../lib/json-fields.ts";
 import { type RegistryScope, serviceOf } from "../../diagnostics/explain/names.ts";
 import { keyName, textToKey } from "../keys/key-id.ts";
@@ -26,6 +26,8 @@ function guess(scope: RegistryScope, key: string, leaseId: bigint, value: string
   if (found === undefined) return byValue ?? { use: "key", name: key };
   const { kind, name } = found;
   const owner = holderOf(record);
+  const job = kind === "lock" ? jobOf(value) : undefined;
+  if (job !== undefined) return { use: job, name, owner };
   // A lock's value is holder metadata or empty. Any other value is an election candidate's.
   if (kind === "lock" && owner === undefined && value !== "") return { use: "election", name, owner: value };
   if (kind === "queue" || kind === "readyItem") return { use: "item", name, owner };
@@ -35,9 +37,10 @@ function guess(scope: RegistryScope, key: string, leaseId: bigint, value: string
   return { use: kind === "flatLock" ? "lock" : kind, name, owner };
 }
 
-function holderOf({ host, pid, label }: JsonFields): string | undefined {
+function holderOf({ host, pid, label, service }: JsonFields): string | undefined {
   if (typeof host !== "string" || typeof pid !== "number") return undefined;
-  return typeof label === "string" ? `${label} (${host}, ${pid})` : `${host}, ${pid}`;
+  const process = typeof service === "string" ? `${service}, ${host}, ${pid}` : `${host}, ${pid}`;
+  return typeof label === "string" ? `${label} (${process})` : process;
 }
 
 function instanceOf(scope: RegistryScope, key: string, { Addr: address }: JsonFields): Guess | undefined {

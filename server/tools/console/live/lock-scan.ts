@@ -7,6 +7,7 @@ import {
   decodeSharedLimit,
   type HolderInfo,
   isFlatLock,
+  jobOf,
   parseHolder,
   type RecipeKey,
   shardsPrefix,
@@ -17,19 +18,21 @@ import { isDenied } from "../../../../sdk/internal.ts";
 import { byteStringFrom, bytesOf, endOfPrefix } from "../../../lib/byte-string.ts";
 import { groupBy } from "../../../lib/collections/group-by.ts";
 import { mapConcurrently } from "../../../lib/map-concurrently.ts";
-import { type KeyLeasePage, listKeyLeases } from "../../diagnostics/key-leases.ts";
+import { serviceAmong } from "../../diagnostics/explain/holder-service.ts";
+import { type KeyLeasePage, listKeyLeases, readLease, type VisibleLease } from "../../diagnostics/key-leases.ts";
 import { ApiError } from "../http/api-error.ts";
 import type { LockKind } from "../shared/coordination.ts";
 
 interface LockKey extends Omit<RecipeKey, "kind"> {
   /** Locks and elections share a key layout and differ only in their values. */
-  readonly kind: Exclude<LockKind, "election">;
+  readonly kind: Exclude<LockKind, "election" | "singleton" | "schedule">;
 }
 
 /** A holder or waiter, as stored in the cluster. */
 export interface Contender extends Found {
   readonly token: bigint;
   readonly info: HolderInfo | undefined;
+  readonly job: "singleton" | "schedule" | undefined;
   /** The key's value if it is not holder metadata, which makes it an election candidate's value. */
   readonly value: string | undefined;
 }
@@ -54,6 +57,8 @@ export interface LockScan {
 interface Lease {
   readonly remainingMs: number;
   readonly ttlMs: number;
+  /** The service that is registered on the lease. In a {@link Contender}, the one in its value takes precedence. */
+  readonly service: string | undefined;
 }
 
 interface Found extends LockKey, Lease {
@@ -77,9 +82,10 @@ export async function scanLeases(client: Client, signal: AbortSignal): Promise<L
   await mapConcurrently(ids.slice(0, maxLeases), maxConcurrentRequests, async (leaseId) => {
     try {
       const lease = await client.lease.timeToLive(leaseId, { keys: true, signal });
-      if (lease === undefined) return;
-      const times = { remainingMs: lease.remainingMs, ttlMs: lease.grantedTtlMs };
-      for (const key of lease.keys) for (const locks of lockKeys(key, leaseId)) found.push({ ...locks, ...times });
+      const keys = lease?.keys.flatMap((key) => lockKeys(key, leaseId)) ?? [];
+      if (lease === undefined || keys.length === 0) return;
+      const described = await describeLease(client, lease, signal);
+      for (const key of keys) found.push({ ...key, ...described });
     } catch (error) {
       if (!isDenied(error)) throw error;
       isHidden = true;
@@ -159,11 +165,16 @@ function lockKeys(key: string, leaseId: bigint): readonly LeasedKey[] {
   return found && kind ? [{ ...found, kind, key, leaseId }] : [];
 }
 
+async function describeLease(client: Client, lease: VisibleLease, signal: AbortSignal): Promise<Lease> {
+  const service = await serviceAmong(client, lease.keys, signal);
+  return { remainingMs: lease.remainingMs, ttlMs: lease.grantedTtlMs, service };
+}
+
 async function withLeases(client: Client, keys: readonly LeasedKey[], signal: AbortSignal): Promise<readonly Found[]> {
   const leases = new Map<bigint, Lease>();
   await mapConcurrently([...new Set(keys.map(({ leaseId }) => leaseId))], maxConcurrentRequests, async (id) => {
-    const lease = await client.lease.timeToLive(id, { signal });
-    if (lease !== undefined) leases.set(id, { remainingMs: lease.remainingMs, ttlMs: lease.grantedTtlMs });
+    const lease = await readLease(client, id, signal);
+    if (lease !== undefined) leases.set(id, await describeLease(client, lease, signal));
   });
   return keys.flatMap((key) => {
     const lease = leases.get(key.leaseId);
@@ -205,8 +216,10 @@ function toLockState(
   const readers = firstWriter === -1 ? line.length : firstWriter;
   const held = kind === "semaphore" ? (permits ?? 1) : kind === "sharedLock" ? Math.max(1, readers) : 1;
   const isElection = kind === "lock" && line.some(({ value }) => value !== undefined);
+  // One candidate is enough: a leader can proclaim any value, and that of a singleton in an older SDK is a mutex's.
+  const job = line.find((contender) => contender.job !== undefined)?.job;
   return {
-    kind: isElection ? "election" : kind,
+    kind: job ?? (isElection ? "election" : kind),
     name,
     permits,
     holders: line.slice(0, held),
@@ -220,7 +233,14 @@ function toContender(entry: Found, { value, createRevision }: KeyValue<Uint8Arra
   const text = decoder.decode(value);
   const info = parseHolder(text);
   const isProclaimed = entry.kind === "lock" && entry.key !== entry.name && info === undefined && text !== "";
-  return { ...entry, token: createRevision, info, value: isProclaimed ? text.slice(0, maxValueLength) : undefined };
+  return {
+    ...entry,
+    token: createRevision,
+    info,
+    job: jobOf(text),
+    service: info?.service ?? entry.service,
+    value: isProclaimed ? text.slice(0, maxValueLength) : undefined,
+  };
 }
 
 async function readAll(

@@ -5,15 +5,14 @@
  * - `election`: a lock whose holder publishes a value.
  * - `sharedLock`: a read-write lock.
  * - `semaphore`: a lock with a fixed number of permits.
+ * - `singleton`, `schedule`: the election of a job.
  */
-export type LockKind = "lock" | "election" | "sharedLock" | "semaphore";
+export type LockKind = "lock" | "election" | "sharedLock" | "semaphore" | "singleton" | "schedule";
 
-/** A holder or waiter. */
-export interface ContenderInfo {
-  readonly key: string;
+/** Identifies the client that owns a key. */
+export interface HolderIdentity {
   readonly leaseId: string;
-  /** The key's create revision. It orders the waiters and is the fencing token of its first holder. */
-  readonly token: string;
+  readonly service?: string | undefined;
   /** Absent if the client stores no holder metadata, as with etcdctl and the Go client. */
   readonly host?: string;
   readonly processId?: number;
@@ -21,6 +20,13 @@ export interface ContenderInfo {
   /** An election candidate's value. */
   readonly value?: string;
   readonly wants?: "read" | "write";
+}
+
+/** A holder or waiter. */
+export interface ContenderInfo extends HolderIdentity {
+  readonly key: string;
+  /** The key's create revision. It orders the waiters and is the fencing token of its first holder. */
+  readonly token: string;
   /** Time since it requested the lock. If `isAgeObserved` is true, time since the console first saw it. */
   readonly ageMs: number;
   readonly isAgeObserved: boolean;
@@ -59,6 +65,30 @@ export interface ShardsRow {
   readonly members: number;
   /** Shards that have an owner. */
   readonly owned: number;
+}
+
+/** A shard. Without an owner, it has only an ID and a status. */
+export interface ShardRow {
+  readonly id: string;
+  /** `leaving`: the owner is no longer a member. `removed`: the ID was removed, but its task has not returned. */
+  readonly status: "unowned" | "owned" | "failing" | "stuck" | "leaving" | "removed";
+  readonly owner?: HolderIdentity;
+  readonly address?: string | undefined;
+  /** Consecutive failures before the last restart. */
+  readonly failures?: number;
+  readonly token?: string;
+}
+
+/** Response of `GET /coordination/shards/:name`. The counts do not depend on the query. */
+export interface ShardList {
+  readonly total: number;
+  readonly unhealthy: number;
+  /** Only a fixed count maps keys to shards. */
+  readonly hasFixedCount: boolean;
+  /** Zero-based. */
+  readonly page: number;
+  readonly pages: number;
+  readonly shards: readonly ShardRow[];
 }
 
 export interface Coordination {

@@ -31,7 +31,7 @@ export interface LeasedKey {
   readonly name: string;
   /** The unescaped name, for links. Absent if it is too long or not valid UTF-8. */
   readonly exactName?: string | undefined;
-  /** The owner, if the value records one: an address, or a host and process ID. */
+  /** The owner, if the value records one: an address, or a service, host and process ID. */
   readonly owner?: string | undefined;
 }
 
@@ -40,6 +40,8 @@ export type KeyUse =
   | "readWriteLock"
   | "semaphore"
   | "election"
+  | "singleton"
+  | "schedule"
   | "barrier"
   | "instance"
   | "item"

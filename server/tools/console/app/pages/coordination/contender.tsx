@@ -1,6 +1,6 @@
 // Table cells that describe a holder or waiter.
 import type { JSX } from "preact";
-import type { ContenderInfo, LockKind } from "../../../shared/coordination.ts";
+import type { ContenderInfo, HolderIdentity, LockKind } from "../../../shared/coordination.ts";
 import { texts } from "../../lib/language.ts";
 import { duration } from "../../lib/time.ts";
 import { Badge } from "../../ui/page.tsx";
@@ -12,7 +12,14 @@ const text = texts({
     anonymous: "no holder metadata",
     anonymousHint: "Only the Quorate recipes store holder metadata. etcdctl and other client libraries do not.",
     wants: { read: "reader", write: "writer" },
-    kinds: { lock: "Lock", election: "Election", sharedLock: "Read-write lock", semaphore: "Semaphore" },
+    kinds: {
+      lock: "Lock",
+      election: "Election",
+      sharedLock: "Read-write lock",
+      semaphore: "Semaphore",
+      singleton: "Singleton",
+      schedule: "Schedule",
+    },
     atMost: (age: string) => `at most ${age}`,
     atLeast: (age: string) => `at least ${age}`,
     heldHint: "Measured from when the console observed the acquisition.",
@@ -24,7 +31,14 @@ const text = texts({
     anonymous: "无持有者元数据",
     anonymousHint: "只有 Quorate 客户端库会写入持有者元数据，etcdctl 和其他客户端库不会。",
     wants: { read: "读", write: "写" },
-    kinds: { lock: "锁", election: "选举", sharedLock: "读写锁", semaphore: "信号量" },
+    kinds: {
+      lock: "锁",
+      election: "选举",
+      sharedLock: "读写锁",
+      semaphore: "信号量",
+      singleton: "单例任务",
+      schedule: "定时任务",
+    },
     atMost: (age) => `不超过 ${age}`,
     atLeast: (age) => `至少 ${age}`,
     heldHint: "从控制台观察到加锁成功时起算。",
@@ -35,13 +49,19 @@ const text = texts({
 
 export const kindName = (kind: LockKind): string => text().kinds[kind];
 
-/** Identifies a contender by its election value, its host and PID, or its lease ID. */
-export function ContenderName({ contender }: { readonly contender: ContenderInfo }): JSX.Element {
-  const { host, processId, label, value, wants, leaseId } = contender;
+/** Identifies a contender by its service, if it has one, and by its election value, its host and PID, or its lease ID. */
+export function ContenderName({ contender }: { readonly contender: HolderIdentity }): JSX.Element {
+  const { service, host, processId, label, value, wants, leaseId } = contender;
   const t = text();
   const name = value ?? host;
   return (
     <>
+      {service !== undefined && (
+        <strong>
+          <TruncatedText>{service}</TruncatedText>
+          {" · "}
+        </strong>
+      )}
       {name === undefined ? (
         <code>
           <TruncatedText>{leaseId}</TruncatedText>

@@ -8,21 +8,24 @@ import { navigate, pathTo, query } from "../../lib/router.tsx";
 import { duration, now } from "../../lib/time.ts";
 import { DataTable } from "../../ui/data-table.tsx";
 import { EmptyState } from "../../ui/empty-state.tsx";
+import { Explained } from "../../ui/explained.tsx";
 import { Progress } from "../../ui/notice.tsx";
 import { Badge, Page, Section } from "../../ui/page.tsx";
 import { matcherOf, SearchField } from "../../ui/search-field.tsx";
 import { NameLink } from "../../ui/truncated-text.tsx";
 import { ContenderName, HeldFor, kindName } from "./contender.tsx";
-import { ExplainedPage } from "./explained-page.tsx";
-import { LockPage } from "./lock-page.tsx";
+import { LockPage, Title } from "./lock-page.tsx";
+import { ShardsPage } from "./shards-page.tsx";
 
 const text = texts({
   en: {
     title: "Coordination",
     search: "Search names and holders",
-    locks: "Locks, elections and semaphores",
+    locks: "Locks, elections and jobs",
     locksCaption: "Holders and waiters",
     queues: "Queues",
+    queue: "Queue",
+    status: "Status",
     queuesCaption: "Item counts by queue",
     shards: "Shards",
     shardsCaption: "Members and owned shards by name",
@@ -52,9 +55,11 @@ const text = texts({
   zh: {
     title: "协调",
     search: "搜索名称和持有者",
-    locks: "锁、选举和信号量",
+    locks: "锁、选举和任务",
     locksCaption: "持有者和等待者",
     queues: "队列",
+    queue: "队列",
+    status: "状态",
     queuesCaption: "各队列的任务数",
     shards: "分片",
     shardsCaption: "各分片集的成员数和已持有的分片数",
@@ -87,11 +92,19 @@ const maxRows = 300;
 
 /** `rest` is the lock name, split at slashes. */
 export function CoordinationPage({ rest }: { readonly rest: readonly string[] }): JSX.Element {
-  for (const kind of ["queue", "shards"] as const) {
-    const name = query.value.get(kind);
-    if (name !== null) return <ExplainedPage kind={kind} name={name} />;
-  }
+  const queue = query.value.get("queue");
+  if (queue !== null) return <QueuePage name={queue} />;
+  const shards = query.value.get("shards");
+  if (shards !== null) return <ShardsPage key={shards} name={shards} />;
   return rest.length === 0 ? <Overview /> : <LockPage name={rest.join("/")} />;
+}
+
+function QueuePage({ name }: { readonly name: string }): JSX.Element {
+  return (
+    <Page title={<Title name={name} kinds={[text().queue]} />}>
+      <Explained title={text().status} kind="queue" name={name} />
+    </Page>
+  );
 }
 
 function Overview(): JSX.Element {
@@ -128,8 +141,8 @@ function Overview(): JSX.Element {
 const textOf = ({ name, kind, holders }: LockRow): string =>
   [name, kindName(kind), ...holders.flatMap(wordsOf)].join(" ");
 
-const wordsOf = ({ host, label, value, leaseId }: ContenderInfo): readonly string[] =>
-  [host, label, value, leaseId].filter((word) => word !== undefined);
+const wordsOf = ({ service, host, label, value, leaseId }: ContenderInfo): readonly string[] =>
+  [service, host, label, value, leaseId].filter((word) => word !== undefined);
 
 function LockTable({ rows, elapsedMs: ms }: { readonly rows: readonly LockRow[]; readonly elapsedMs: number }) {
   const elapsedMs = Math.max(0, ms);

@@ -1,7 +1,6 @@
 // Detail page of a lock, election or semaphore: holders, waiters, previous holders and forced release.
 import type { ComponentChildren, JSX } from "preact";
 import { useState } from "preact/hooks";
-import { shellQuote } from "../../../../../lib/shell-quote.ts";
 import type { ContenderInfo, LockDetail, LockQueue } from "../../../shared/coordination.ts";
 import { session } from "../../lib/api.ts";
 import { texts } from "../../lib/language.ts";
@@ -37,8 +36,7 @@ const text = texts({
     gone: "Released",
     permits: (held: string, all: string) => `${held} of ${all} permits in use`,
     more: (n: string) => `${n} more are not shown.`,
-    free: "Not locked",
-    freeHint: "This lock has no holders or waiters. To hold it while a command runs:",
+    free: "No holders or waiters",
     history: "Revision history",
   },
   zh: {
@@ -61,8 +59,7 @@ const text = texts({
     gone: "释放时间",
     permits: (held, all) => `已占用 ${held} / ${all} 个许可`,
     more: (n) => `另有 ${n} 个未显示。`,
-    free: "未加锁",
-    freeHint: "此锁没有持有者和等待者。要在命令运行期间持有它：",
+    free: "没有持有者和等待者",
     history: "修订历史",
   },
 });
@@ -78,9 +75,7 @@ export function LockPage({ name }: { readonly name: string }): JSX.Element {
   return (
     <Page title={<Title name={name} kinds={value?.lines.map(({ kind }) => kindName(kind)) ?? []} />}>
       <Progress error={error} loadedAtMs={loadedAtMs} />
-      {value?.lines.length === 0 && (
-        <EmptyState title={t.free} hint={t.freeHint} command={`quorate lock ${shellQuote(name)} -- COMMAND`} />
-      )}
+      {value?.lines.length === 0 && <EmptyState title={t.free} />}
       {value?.lines.map((line) => (
         <Line key={line.kind} line={line} elapsedMs={elapsedMs} onRelease={setReleased} />
       ))}
@@ -109,7 +104,7 @@ export function LockPage({ name }: { readonly name: string }): JSX.Element {
 
 /** Codes of findings that duplicate the live holder and waiter tables. */
 const shownLive =
-  /^(?:lock\.(?:none|held|waiting|readWrite|semaphore|revoke)|election\.(?:none|leader|candidate)|waiters\.|holder\.)/;
+  /^(?:lock\.(?:none|held|waiting|readWrite|semaphore|revoke)|election\.(?:none|leader|candidate|singleton|schedule)|waiters\.|holder\.)/;
 
 export function Title({ name, kinds }: { readonly name: string; readonly kinds: readonly string[] }): JSX.Element {
   return (

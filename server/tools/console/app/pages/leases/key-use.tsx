@@ -11,6 +11,8 @@ const text = texts({
       readWriteLock: "read-write lock",
       semaphore: "semaphore",
       election: "election",
+      singleton: "singleton",
+      schedule: "schedule",
       barrier: "barrier",
       instance: "instance",
       item: "queue item",
@@ -26,6 +28,8 @@ const text = texts({
       readWriteLock: "读写锁",
       semaphore: "信号量",
       election: "选举",
+      singleton: "单例任务",
+      schedule: "定时任务",
       barrier: "屏障",
       instance: "服务实例",
       item: "队列任务",
@@ -47,6 +51,8 @@ function pathOf({ use, exactName }: LeasedKey): string | undefined {
     case "readWriteLock":
     case "semaphore":
     case "election":
+    case "singleton":
+    case "schedule":
       return pathTo("coordination", exactName);
     case "shards":
       return `/coordination?shards=${encodeURIComponent(exactName)}`;
