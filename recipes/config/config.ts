@@ -25,8 +25,9 @@ import { RunMonitor } from "../internal/run-monitor.ts";
 import { cleanupTimeoutMs, systemTiming, type Timing, WaitDeadline } from "../internal/waiting.ts";
 import { ConfigError, type ConfigFallback } from "./config-error.ts";
 import type { ConfigChange, ConfigOptions, ConfigRejection } from "./config-options.ts";
+import type { ConfigProblem } from "./config-problem.ts";
 import { ConfigSlice } from "./config-slice.ts";
-import type { SourceImplementation } from "./config-sources.ts";
+import type { Slot, SourceImplementation } from "./config-sources.ts";
 import {
   type ConfigTree,
   type DeepReadonly,
@@ -42,7 +43,7 @@ import {
   secretTextsOf,
   valueAt,
 } from "./config-tree.ts";
-import { ConfigValidator, type Slot } from "./config-validator.ts";
+import { ConfigValidator } from "./config-validator.ts";
 import { changedPaths, copySettings, freezeSettings, isSamePart } from "./settings.ts";
 import { SourceSet, type States, type Substitute } from "./source-set.ts";
 
@@ -115,6 +116,9 @@ export class Config<T>
   #state: Config<T>["state"] = "live";
   #fallback: ConfigFallback | undefined;
   #rejection: ConfigRejection | undefined;
+  /** Describes the last failure of the newest states. It is only meaningful while there is a `#rejection`. */
+  #failure: ConfigProblem | undefined;
+  readonly #settledListeners: (() => void)[] = [];
   #isClosed = false;
   #closing: Promise<void> | undefined;
   /** Aborted when `close` stops waiting for the schema or `apply`. */
@@ -197,6 +201,20 @@ export class Config<T>
   /** The latest update if it was rejected; `undefined` once it or a later update is applied. */
   get rejection(): ConfigRejection | undefined {
     return this.#rejection;
+  }
+
+  /** @internal Why `current` does not follow the sources. Unlike `rejection` and `fallback`, it is safe to publish. */
+  get problem(): ConfigProblem | undefined {
+    if (this.#isClosed) return undefined;
+    if (this.#rejection !== undefined) return this.#failure;
+    if (this.#fallback === undefined) return undefined;
+    const silent = this.#sources.slots.filter(({ state }) => state === undefined);
+    return { code: "unavailable", settings: silent.map(({ source }) => ({ source: source.name, path: "" })) };
+  }
+
+  /** @internal Calls `listener` whenever {@link problem} may have changed. A retry of `apply` emits no event. */
+  onSettled(listener: () => void): void {
+    this.#settledListeners.push(listener);
   }
 
   /** Paths matching `restartRequired` whose values have changed since startup. */
@@ -397,7 +415,11 @@ export class Config<T>
       // Until there is a configuration, `start` takes the updates.
       if (this.#isClosed || this.#accepted === undefined) return;
       // The values come from other processes, so a failure to handle them must not end this one.
-      await this.#pass().catch((error: unknown) => this.#reject(invalid(reasonOf(error)), undefined));
+      await this.#pass().catch((error: unknown) => {
+        this.#failure = this.#describeFailure(false, []);
+        this.#reject(invalid(reasonOf(error)), undefined);
+      });
+      for (const listener of this.#settledListeners) listener();
     });
     return this.#nextPass;
   });
@@ -426,6 +448,9 @@ export class Config<T>
   async #converge(cause: Slot | undefined, attempt: number): Promise<Divergence | undefined> {
     const failure = await this.#attempt(this.#sources.newest, cause, { isNewest: true });
     if (failure === undefined) return undefined;
+    // Before the substitutes, whose validation replaces what the validator knows.
+    const paths = failure.changed?.map(pathText) ?? failure.error.issues.map(({ path }) => path);
+    this.#failure = this.#describeFailure(failure.changed !== undefined, paths);
     let isRetryable = failure.isRetryable && this.#sources.provisional === undefined;
     const outcome: Divergence = { error: failure.error, explained: failure.error };
     for await (const substitute of this.#sources.substitutes(failure.error, this.#options.signal)) {
@@ -447,6 +472,14 @@ export class Config<T>
     return outcome;
   }
 
+  #describeFailure(hasApplyFailed: boolean, paths: readonly string[]): ConfigProblem {
+    const { slots } = this.#sources;
+    const settings = slots.length === 0 ? [] : this.#validator.locate(slots, paths);
+    if (hasApplyFailed) return { code: "applyFailed", settings };
+    const hasFallback = this.#options.lastGood !== undefined || slots.some(({ state }) => state?.startupCandidates);
+    return { code: hasFallback ? "invalidWithFallback" : "invalid", settings };
+  }
+
   /** Validates `states`, passes them to `apply` and makes them current. Returns why that failed, if it did. */
   async #attempt(states: States, cause: Slot | undefined, { isNewest }: { isNewest: boolean }) {
     for (const state of states) for (const path of state?.secrets ?? []) this.#secrets.add(path);
@@ -466,7 +499,7 @@ export class Config<T>
         await this.#monitor("the `apply` callback", () => this.#options.apply?.(copySettings(next)));
     } catch (error) {
       // The error is not kept as the cause, because its message may contain a secret.
-      return { error: invalid(this.#redact(reasonOf(error), next, ...trees)), isRetryable: true };
+      return { error: invalid(this.#redact(reasonOf(error), next, ...trees)), isRetryable: true, changed: paths };
     }
 
     const replaced = this.current;

@@ -12,13 +12,13 @@ import {
   type ConfigSourceState,
   type LiveFeed,
   lacksRequired,
+  type Slot,
   type SourceImplementation,
   type SourceOutcome,
   type SourceUpdate,
   type StaticConfigSource,
 } from "./config-sources.ts";
 import { type ConfigTree, differingPaths, type PathPatterns } from "./config-tree.ts";
-import type { Slot } from "./config-validator.ts";
 import { findSaved, loadLastGood, restoreState, type SavedSource, saveLastGood } from "./last-good.ts";
 
 /** One state for each source; `undefined` for a source that has not responded. */

@@ -3,6 +3,7 @@
 //   <service>/.registry/instances/<id>            a persistent instance and the results of its probes; no lease
 //   <service>/.registry/heartbeats/<id>/<check>   the status of a TTL check; on a lease with that TTL
 //   <service>/.registry/checkers/<lease ID>       the election of the service's health checker
+//   <service>/.registry/config/<random ID>        a process that does not follow its configuration; on its session
 //
 // Go's resolver takes every JSON object under `<service>/` for an endpoint, even one without an address, and skips other
 // values. Each value here is therefore an array, `["quorate.registry/1", {...}]`. The keys are nested, so that resolvers
@@ -72,7 +73,7 @@ export interface HeartbeatRecord extends CheckResult {
 
 export const stateMarker = "quorate.registry/1";
 
-const statePrefix = (scope: RegistryScope, service: string): string =>
+export const statePrefix = (scope: RegistryScope, service: string): string =>
   `${instancePrefix(scope, service)}${stateSegment}/`;
 export const statusKey = (scope: RegistryScope, service: string, instanceId: string): string =>
   `${statePrefix(scope, service)}status/${instanceId}`;
@@ -104,12 +105,12 @@ export const encodeState = (record: object): string => JSON.stringify([stateMark
 /** Stored records may have the definitions of some checks in this annotation. It is read, but never written. */
 export const checksAnnotation = "quorate.checks";
 
-type Fields = { readonly [field: string]: unknown };
+export type Fields = { readonly [field: string]: unknown };
 
 const decoder = new TextDecoder();
 
 /** Returns a parser for one kind of record. It returns `undefined` for a value that is not such a record. */
-const parser =
+export const parser =
   <T>(parse: (fields: Fields) => T) =>
   (stored: Uint8Array): T | undefined => {
     try {
@@ -120,12 +121,12 @@ const parser =
     }
   };
 
-function text(value: unknown): string {
+export function text(value: unknown): string {
   if (typeof value !== "string") throw new TypeError("expected a string");
   return value;
 }
 
-const optionalText = (value: unknown): string | undefined => (value === undefined ? undefined : text(value));
+export const optionalText = (value: unknown): string | undefined => (value === undefined ? undefined : text(value));
 
 function parseInstance({ instanceId, address, metadata, weight, since, isDrained }: Fields): InstanceRecord {
   return {
@@ -183,6 +184,9 @@ export const readPersistent = parser((fields): PersistentRecord => {
 export const readHeartbeat = parser(
   (fields): HeartbeatRecord => ({ ...parseResult(fields), ttlMs: Number(fields["ttlMs"]) }),
 );
+
+/** Returns {@link StatusRecord.write}, which every record of a `StatusKey` has. */
+export const readWriteId = parser((fields) => text(fields["write"]));
 
 export const readChecker = parser((fields) => fields);
 

@@ -71,7 +71,7 @@ const confirmAfterMs = 1500;
 
 const order: readonly Level[] = ["problem", "warning", "note", "good"];
 
-const bySeverity = (a: Finding, b: Finding): number => order.indexOf(a.level) - order.indexOf(b.level);
+export const bySeverity = (a: Finding, b: Finding): number => order.indexOf(a.level) - order.indexOf(b.level);
 
 /** Runs all checks and returns the findings, most severe first. */
 export const evaluateChecks = (context: CheckContext): readonly Finding[] =>

@@ -50,7 +50,7 @@ export const messagesZh = {
   "queue.waiting": "队列 {name} 的一个任务已等待 {waitedSeconds}。请检查消费者是否在运行，或增加消费者。",
   "queue.deadLetters": "队列 {name} 有 {count} 个死信。排除原因后，可用 quorate queue retry 将其重新入队。",
   "workloads.truncated": "存储中的键太多，无法全部搜索，部分队列和定时任务可能未被检查。",
-  "workloads.unread": "未能检查所有队列和定时任务：{reason}。",
+  "workloads.unread": "未能检查所有队列、定时任务和服务：{reason}。",
   "queue.due": "下一个未到期的任务将在 {dueSeconds}后到期。",
   "queue.deadLetter": "一个任务失败 {failures} 次后进入死信队列：{reason}",
 
@@ -78,6 +78,14 @@ export const messagesZh = {
   "service.unhealthy": "{address} 不健康，不会接收流量：{reason}",
   "service.drained": "{address} 已摘除，恢复之前不会接收流量。",
   "service.noChecker": "服务 {name} 没有正在运行的健康检查器，其实例将保持最后的状态。",
+  "config.invalid": "服务 {name} 拒绝了其配置，新实例将无法启动。保留先前值的实例数：{count}。请更正 {settings}。",
+  "config.invalidWithFallback":
+    "服务 {name} 拒绝了其配置，新实例将无法启动，除非有 lastGood 文件或其他有效的发布版本。使用先前值的实例数：{count}。请更正 {settings}。",
+  "config.applyFailed":
+    "服务 {name} 的 apply 回调无法应用其配置，新实例可能无法启动。保留先前值的实例数：{count}。请在实例日志中查看错误，并检查 {settings}。",
+  "config.unavailable": "服务 {name} 未能读取 {settings}，正在使用后备配置。实例数：{count}。请在实例日志中查看错误。",
+  "config.truncated": "注册中心的键太多，无法全部搜索被拒绝的配置。",
+  "config.unread": "未能在注册中心搜索被拒绝的配置：{reason}。",
   "service.more": "另有 {count} 个实例需要关注。",
   "xds.grpc": "{target} 的 gRPC 客户端会得到 {shares}。",
   "xds.envoy": "Envoy 将主机 {host} 路由到 {shares}。",

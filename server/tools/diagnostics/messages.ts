@@ -55,7 +55,7 @@ export const texts = {
     "Queue {name} has {count} dead letters. Once their cause is fixed, quorate queue retry requeues them.",
   "workloads.truncated":
     "The store has too many keys or leases to search all of them, so some queues or schedules may not have been checked.",
-  "workloads.unread": "Not all queues and schedules were checked: {reason}.",
+  "workloads.unread": "Not all queues, schedules and services were checked: {reason}.",
   "queue.due": "The next delayed item is due in {dueSeconds}.",
   "queue.deadLetter": "An item was moved to the dead letter queue after {failures} failures: {reason}",
 
@@ -88,6 +88,16 @@ export const texts = {
   "service.unhealthy": "{address} is unhealthy and receives no traffic: {reason}",
   "service.drained": "{address} is drained and receives no traffic until it is resumed.",
   "service.noChecker": "No health checker is running for service {name}, so its instances keep their last status.",
+  "config.invalid":
+    "Service {name} has rejected its configuration, and new instances will fail to start. Instances that keep earlier values: {count}. Correct {settings}.",
+  "config.invalidWithFallback":
+    "Service {name} has rejected its configuration, and new instances will fail to start unless they have a lastGood file or another valid release. Instances that use earlier values: {count}. Correct {settings}.",
+  "config.applyFailed":
+    "The apply callback of service {name} fails for its configuration, and new instances may fail to start. Instances that keep earlier values: {count}. See their logs for the error, and check {settings}.",
+  "config.unavailable":
+    "Service {name} runs on a fallback configuration, because it has not been able to read {settings}. Instances: {count}. See their logs for the error.",
+  "config.truncated": "The registry has too many keys to search all of them for rejected configurations.",
+  "config.unread": "Failed to search the registry for rejected configurations: {reason}.",
   "service.more": "{count} more instances need attention.",
   "xds.grpc": "gRPC clients of {target} get {shares}.",
   "xds.envoy": "Envoy routes the host {host} to {shares}.",

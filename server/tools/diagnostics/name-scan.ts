@@ -1,6 +1,7 @@
 // Finds the names of queues and of sets of shards. The store has no index of them, so their keys are found by a bounded scan.
 
 import { classifyKey } from "../../../recipes/internal.ts";
+import { configReportInfix } from "../../../recipes/registry/records/config-report.ts";
 import type { Client } from "../../../sdk/index.ts";
 import { type ByteString, byteStringFrom, bytesOf, endOfPrefix } from "../../lib/byte-string.ts";
 
@@ -24,6 +25,8 @@ export class NameScan {
   /** Of queues. */
   readonly names = new Set<string>();
   readonly shardNames = new Set<string>();
+  /** The keys of configuration reports, in any namespace and under any service prefix. */
+  readonly configReports: string[] = [];
   isTruncated = false;
   readonly #client: Client;
   readonly #signal: AbortSignal;
@@ -46,6 +49,7 @@ export class NameScan {
       const range = end === undefined ? { from: bytesOf(from) } : { from: bytesOf(from), to: bytesOf(end) };
       const page = await this.#client.kv.keys(range, { limit: pageSize, signal: this.#signal });
       for (const { key } of page) {
+        if (key.includes(configReportInfix)) this.configReports.push(key);
         const name = parseQueueKey(key);
         if (name !== undefined) this.names.add(name);
         const found = classifyKey(key, 0n);

@@ -5,6 +5,7 @@ import { type Client, connect } from "../../../sdk/index.ts";
 import { enableAuth, type HealthEntry } from "../../server/tools/discovery/consul-support.ts";
 import { ask } from "../../server/tools/discovery/http-support.ts";
 import { freePorts } from "../../support/free-ports.ts";
+import { startMisconfigured } from "../../support/misconfigured-instance.ts";
 import type { ServerUnderTest } from "../../support/server-under-test.ts";
 import { startBackground } from "./background-program.ts";
 import { endpointsOf, startDiscoveryProcess, tryGet, waitWhileRunning } from "./discovery-process.ts";
@@ -21,6 +22,9 @@ export const connectAsRoot = (members: readonly ServerUnderTest[]): Promise<Clie
   connect({ endpoints: endpointsOf(members), credentials: { username: "root", password: "root" } });
 
 /** Gives the registry server a role that covers only the registry. It writes because it runs the health checker. */
+const reportRejection = (members: readonly ServerUnderTest[], service: string) =>
+  startMisconfigured(service, { endpoints: endpointsOf(members), credentials: { username: "root", password: "root" } });
+
 export async function addRegistryUser({ auth }: Client): Promise<void> {
   await auth.roles.add("registry");
   await auth.roles.grantPermission("registry", "readwrite", { prefix: "services/" });
@@ -32,6 +36,7 @@ export async function tryConsulGo(program: string, members: readonly ServerUnder
   await using client = await connectAsRoot(members);
   await enableAuth(client, ["web"]);
   await addRegistryUser(client);
+  await using _report = await reportRejection(members, "web");
   await client.kv.put("config/web/color", "blue");
   await client.kv.put("config/web/db/url", "postgres://db");
   await using discovery = await startDiscoveryProcess(members, flags);
@@ -48,6 +53,7 @@ export async function trySpringConsul(jar: string, members: readonly ServerUnder
   for (const prefix of ["config/orders,", "config/application"]) {
     await client.auth.roles.grantPermission("orders", "read", { prefix });
   }
+  await using _report = await reportRejection(members, "billing");
   await client.kv.put("config/orders/db/url", "first");
   await using discovery = await startDiscoveryProcess(members, flags);
   const startApplication = async (...settings: readonly string[]) => {

@@ -6,6 +6,7 @@ import { connect } from "../../../sdk/index.ts";
 import { readShapes, recordedShapes } from "../../server/tools/discovery/consul-shapes.ts";
 import { ask } from "../../server/tools/discovery/http-support.ts";
 import { freePorts } from "../../support/free-ports.ts";
+import { startMisconfigured } from "../../support/misconfigured-instance.ts";
 import { repositoryRoot } from "../../support/paths.ts";
 import type { ServerUnderTest } from "../../support/server-under-test.ts";
 import { startBackground } from "./background-program.ts";
@@ -28,6 +29,7 @@ export function prepareConsul(): (members: readonly ServerUnderTest[]) => Promis
     const shapes = await readShapes(url);
     await using client = await connect({ endpoints: endpointsOf(members) });
     await client.kv.put("config/color", "blue");
+    await using _report = await startMisconfigured("web", { endpoints: endpointsOf(members) });
     const flags = ["--consul-register", "--check-allow=none", "--consul-kv-prefix=config/"];
     await using discovery = await startDiscoveryProcess(members, flags);
     return [

@@ -6,6 +6,7 @@ import { join } from "node:path";
 import { Registry } from "../../../recipes/index.ts";
 import { type Client, connect } from "../../../sdk/index.ts";
 import { freePorts } from "../../support/free-ports.ts";
+import { startMisconfigured } from "../../support/misconfigured-instance.ts";
 import type { ServerUnderTest } from "../../support/server-under-test.ts";
 import { startBackground } from "./background-program.ts";
 import { endpointsOf, waitWhileRunning } from "./discovery-process.ts";
@@ -66,6 +67,8 @@ async function moveQuietService(
     return waitWhileRunning(go, "the instance is called", () => server.calls >= total);
   };
   await waitForCalls(first, 1);
+  // The resolver must skip the report when it arrives through the watch, and also its deletion.
+  await (await startMisconfigured("billing", { endpoints: member.endpoint })).close();
   await client.kv.put("unrelated", "1");
   const { revision } = await client.kv.put("unrelated", "2");
   // The example calls once a second, so its timer fires twice meanwhile.
@@ -91,6 +94,7 @@ async function tryGoResolver(program: string, members: readonly ServerUnderTest[
   await using client = await connect(endpointsOf(members));
   const registry = new Registry(client);
   await using _billing = await registry.register({ service: "billing", address });
+  await using _report = await startMisconfigured("billing", { endpoints: endpointsOf(members) });
   await using ledger = await registry.resolve("ledger");
   await using go = startBackground({ program, args: [hosts.join(), address, target] });
   return [

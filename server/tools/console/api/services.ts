@@ -8,12 +8,14 @@ import { formatLeaseId, isDenied } from "../../../../sdk/internal.ts";
 import type { Clock } from "../../../lib/clock.ts";
 import { fieldsOf } from "../../../lib/json-fields.ts";
 import { sleep } from "../../../lib/sleep.ts";
+import { checkServiceConfig, checkServiceConfigs } from "../../diagnostics/index.ts";
 import { ApiError } from "../http/api-error.ts";
 import type { RequestContext, Route } from "../http/routes.ts";
 import { validate } from "../http/validate.ts";
 import type { ChangeSet } from "../live/change-set.ts";
 import { acquireServiceView, acquireViewOf, type ServiceView } from "../live/service-view.ts";
 import { readablePrefixes } from "../rbac/readable-roots.ts";
+import type { Explanation } from "../shared/explanation.ts";
 import type {
   Departure,
   DrainResponse,
@@ -23,6 +25,7 @@ import type {
   ServiceUpdate,
   Share,
 } from "../shared/services.ts";
+import { translateAll } from "./explanations.ts";
 
 /** Maximum number of services per stream. Clients narrow a longer list with the `prefix` parameter. */
 const maxServices = 5_000;
@@ -78,6 +81,17 @@ export const serviceRoutes: readonly Route[] = [
         const count = update.instances.length + update.omitted;
         await waitForChange(changes, name, Math.max(leasePollIntervalMs, count * leaseMs), { clock, signal });
       }
+    },
+  },
+  {
+    method: "GET",
+    path: "/config-problems",
+    async read({ client, signal, query, language }): Promise<Explanation> {
+      const service = query.get("service");
+      const findings = await (service === null
+        ? checkServiceConfigs(client, { startsWith: query.get("prefix") ?? "" }, { signal })
+        : checkServiceConfig(client, service, { signal }));
+      return { findings: translateAll(findings, language) };
     },
   },
   drainRoute("/instances/drain", "drain"),

@@ -1,8 +1,10 @@
-// Checks that the applications' queues and schedules make progress. Unlike the other checks, these read keys.
+// Checks that the applications' queues and schedules make progress, and that their services accept their configuration.
+// Unlike the other checks, these read keys.
 
 import { reasonOf } from "../../../../recipes/errors.ts";
 import type { Client } from "../../../../sdk/index.ts";
 import type { ReportOptions } from "../cluster-report.ts";
+import { checkServiceConfigs } from "../config-reports.ts";
 import { type Finding, finding } from "../finding.ts";
 import { maxNames, NameScan } from "../name-scan.ts";
 import { checkQueueProgress } from "./queues.ts";
@@ -17,9 +19,10 @@ export async function checkWorkloads(client: Client, options: ReportOptions): Pr
   const signal = options.signal === undefined ? expiry : AbortSignal.any([options.signal, expiry]);
   const findings: Finding[] = [];
   let isTruncated = false;
+  const scan = new NameScan(client, signal);
+  const scanned = scan.read("");
   const queues = async (): Promise<void> => {
-    const scan = new NameScan(client, signal);
-    await scan.read("");
+    await scanned;
     for (const name of [...scan.names].slice(0, maxNames)) {
       findings.push(...(await checkQueueProgress({ client, name, signal, nowMs: client.clock.wallMs() })));
     }
@@ -30,7 +33,14 @@ export async function checkWorkloads(client: Client, options: ReportOptions): Pr
     findings.push(...checked.findings);
     isTruncated ||= !checked.isComplete;
   };
-  const failure = (await Promise.allSettled([queues(), schedules()])).find((outcome) => outcome.status === "rejected");
+  const configs = async (): Promise<void> => {
+    // `queues` reports a failure of the scan. A role that may not read all keys may still read the registry.
+    await Promise.allSettled([scanned]);
+    findings.push(...(await checkServiceConfigs(client, { otherKeys: scan.configReports }, { signal })));
+  };
+  const failure = (await Promise.allSettled([queues(), schedules(), configs()])).find(
+    (outcome) => outcome.status === "rejected",
+  );
   options.signal?.throwIfAborted();
   if (isTruncated) findings.push(finding("note", "workloads.truncated", {}));
   if (failure !== undefined) {

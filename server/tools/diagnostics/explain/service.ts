@@ -4,6 +4,7 @@ import { inspectLeasedInstances, type LeasedInstance } from "../../../../recipes
 import { instancePrefix, isInstanceOf, readEndpoint } from "../../../../recipes/registry/records/endpoint-record.ts";
 import { formatLeaseId } from "../../../../sdk/internal.ts";
 import { shellQuotePositional } from "../../../lib/shell-quote.ts";
+import { checkServiceConfig } from "../config-reports.ts";
 import { type Finding, finding } from "../finding.ts";
 import { type ExplainContext, type Explanation, maxListed, type Participant, readPast } from "./explanation.ts";
 import { xdsFindings } from "./xds.ts";
@@ -35,7 +36,8 @@ export async function explainService(context: ExplainContext): Promise<Explanati
     const history = isGraceful ? finding("note", "service.left", values) : finding("warning", "service.lost", values);
     return [{ participant, history }];
   });
-  if (instances.length === 0 && gone.length === 0) return undefined;
+  const configFindings = await checkServiceConfig(client, name, { signal, timeout: waitMs });
+  if (instances.length === 0 && gone.length === 0 && configFindings.length === 0) return undefined;
   // Omit instances that have registered again.
   const histories = gone
     .filter(({ participant }) => !instances.some(({ address }) => address === participant.who))
@@ -47,6 +49,7 @@ export async function explainService(context: ExplainContext): Promise<Explanati
     ...(instances.some(({ isCheckerMissing }) => isCheckerMissing)
       ? [finding("warning", "service.noChecker", { name }, "quorate registry serve --check-allow NETWORK:PORT")]
       : []),
+    ...configFindings,
     ...instanceFindings(name, instances),
     ...(histories.length === 0 ? remarks : histories.slice(0, maxListed)),
     ...xdsFindings(name, instances),

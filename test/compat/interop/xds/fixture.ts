@@ -6,6 +6,7 @@ import { type RegisterOptions, type Registration, Registry } from "../../../../r
 import { connect } from "../../../../sdk/index.ts";
 import { TestPki } from "../../../server/transport/support/certificates.ts";
 import { freePorts } from "../../../support/free-ports.ts";
+import { startMisconfigured } from "../../../support/misconfigured-instance.ts";
 import { quorateProgram } from "../../../support/paths.ts";
 import { mustRun, type TestProcess } from "../../../support/process.ts";
 import type { ServerUnderTest } from "../../../support/server-under-test.ts";
@@ -87,6 +88,7 @@ export class Fixture implements AsyncDisposable {
   /** A client with the default bootstrap file. */
   client!: XdsClient;
   readonly implementation: Implementation;
+  readonly #reporting = new Set<string>();
   readonly #cleanups: (() => unknown)[] = [() => this.pki[Symbol.dispose]()];
 
   constructor(implementation: Implementation, members: readonly ServerUnderTest[]) {
@@ -164,7 +166,17 @@ export class Fixture implements AsyncDisposable {
   async register(service: string, port: number, options: Partial<RegisterOptions> = {}): Promise<Registration> {
     const registration = await this.registry.register({ service, address: "127.0.0.1", port, ...options });
     this.defer(() => registration.close());
+    await this.#reportRejection(service);
     return registration;
+  }
+
+  /** Every service has an instance that reports a rejected configuration, which must not affect any client. */
+  async #reportRejection(service: string): Promise<void> {
+    if (this.#reporting.has(service)) return;
+    this.#reporting.add(service);
+    const instance = await startMisconfigured(service, { endpoints: endpointsOf(this.members) });
+    this.defer(() => this.#reporting.delete(service));
+    this.defer(() => instance.close());
   }
 
   /** Starts a backend and registers it. */

@@ -4,10 +4,31 @@ import { test } from "node:test";
 import { Registry } from "../../../../../recipes/index.ts";
 import { connect } from "../../../../../sdk/index.ts";
 import { startTestServer } from "../../../../../server/testing/index.ts";
+import { startMisconfigured } from "../../../../support/misconfigured-instance.ts";
 import { startConsole } from "../console.ts";
 import { expectAccessible, openPage } from "./browser.ts";
 
 const markup = "<img src=x onerror=document.title='run'>";
+
+test("the overview and the service pages name a rejected setting, until it is corrected", async () => {
+  await using member = await startTestServer();
+  await using server = await startConsole({ endpoints: member.endpoint });
+  await using service = await startMisconfigured("gateway", { endpoints: member.endpoint });
+  await service.serve({ port: 8080 });
+  await using browserPage = await openPage(server.url);
+  const { page } = browserPage;
+  const notice = page.getByText("Correct settings/gateway/price.");
+  await notice.waitFor();
+  assert.equal(await page.getByText("The cluster is healthy.").count(), 0);
+  await page.goto(`${server.url}services`);
+  await notice.waitFor();
+  await expectAccessible(page);
+  await page.getByRole("link", { name: "gateway" }).click();
+  await page.getByText("Instances that receive traffic: 1.").waitFor();
+  await notice.waitFor();
+  await service.client.kv.put("settings/gateway/price", "2");
+  await notice.waitFor({ state: "detached" });
+});
 
 test("filters services while typing and renders untrusted names as text", async () => {
   await using member = await startTestServer();

@@ -15,6 +15,7 @@ import { Meter } from "../../ui/meter.tsx";
 import { type Level, Notice, Progress } from "../../ui/notice.tsx";
 import { Badge, Breadcrumb, Page, Section, Stat, Stats } from "../../ui/page.tsx";
 import { TruncatedText } from "../../ui/truncated-text.tsx";
+import { ConfigProblems } from "./config-problems.tsx";
 import { Departures } from "./departures.tsx";
 import { DrainDialog } from "./drain-dialog.tsx";
 import { InstanceDialog } from "./instance-dialog.tsx";
@@ -120,8 +121,8 @@ const levels: { readonly [health in InstanceRow["health"]]: Level } = {
   drained: "note",
 };
 
-/** Codes of findings that duplicate the live instance table. */
-const shownLive = /^service\.(?:none|instance|permanent|persistent|leaving|unhealthy|drained|noChecker)/;
+/** Codes of findings that duplicate the live parts of the page. */
+const shownLive = /^config\.|^service\.(?:none|instance|permanent|persistent|leaving|unhealthy|drained|noChecker)/;
 
 const unknownAgeMs = 3_000;
 
@@ -146,6 +147,7 @@ export function ServicePage({ name }: { readonly name: string }): JSX.Element {
       {update !== undefined && update.staleMs > unknownAgeMs && (
         <Notice level="warning">{t.stale(duration(update.staleMs + elapsedMs))}</Notice>
       )}
+      <ConfigProblems service={name} />
       {update?.isCheckerMissing && (
         <Notice level="warning">
           {t.noChecker} <code>quorate registry serve --check-allow NETWORK:PORT</code>

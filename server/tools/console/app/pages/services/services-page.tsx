@@ -14,6 +14,7 @@ import { Notice, Progress } from "../../ui/notice.tsx";
 import { Badge, Page } from "../../ui/page.tsx";
 import { matcherOf, SearchField } from "../../ui/search-field.tsx";
 import { NameLink } from "../../ui/truncated-text.tsx";
+import { ConfigProblems } from "./config-problems.tsx";
 import { ServicePage } from "./service-page.tsx";
 import { Shares } from "./shares.tsx";
 
@@ -124,6 +125,7 @@ function ServiceList(): JSX.Element {
       {state !== undefined && state.staleMs > unknownAgeMs && (
         <Notice level="warning">{t.stale(duration(state.staleMs))}</Notice>
       )}
+      <ConfigProblems prefix={prefix} />
       {state === undefined ? null : all.length === 0 ? (
         <EmptyState
           title={t.none}

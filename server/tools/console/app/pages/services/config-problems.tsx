@@ -1,0 +1,23 @@
+// Shows the services whose instances do not follow their configuration.
+import type { JSX } from "preact";
+import type { Explanation } from "../../../shared/explanation.ts";
+import { useLoaded } from "../../lib/load.ts";
+import { Command } from "../../ui/command.tsx";
+import { Notice } from "../../ui/notice.tsx";
+
+const intervalMs = 5_000;
+
+/** The page reports a failure of its own stream, which needs the same cluster and the same permission. */
+export function ConfigProblems(selector: { readonly service: string } | { readonly prefix: string }): JSX.Element {
+  const { value } = useLoaded<Explanation>(`/config-problems?${new URLSearchParams(selector)}`, { intervalMs });
+  return (
+    <>
+      {value?.findings.map(({ level, text, advice }) => (
+        <Notice key={text} level={level}>
+          <p>{text}</p>
+          {advice !== undefined && <Command>{advice}</Command>}
+        </Notice>
+      ))}
+    </>
+  );
+}

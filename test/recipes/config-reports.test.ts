@@ -1,0 +1,253 @@
+// An instance that does not follow its configuration reports where to correct it, and nothing that a value holds.
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { after, test } from "node:test";
+import { isDeepStrictEqual } from "node:util";
+import { z } from "zod";
+import {
+  type ConfigOptions,
+  ConfigReleases,
+  type ConfigSource,
+  clusterSource,
+  connectService,
+  defaultSession,
+  defaultsSource,
+  fileSource,
+  loadConfig,
+  Registry,
+  releaseSource,
+  type ServiceOptions,
+} from "../../recipes/index.ts";
+import { bytesCodec, type Client, op, type StandardSchema } from "../../sdk/index.ts";
+import { fc } from "../support/fast-check.ts";
+import { silentLogger, startMisconfigured } from "../support/misconfigured-instance.ts";
+import { TcpProxy } from "../support/tcp-proxy.ts";
+import { waitFor } from "../support/wait.ts";
+import { eachTarget } from "./support.ts";
+
+const directory = mkdtempSync(join(tmpdir(), "quorate-config-reports-"));
+after(() => rmSync(directory, { recursive: true, force: true }));
+
+const secret = "hunter2secret";
+const quoting = { error: ({ input }: { input: unknown }) => `got ${JSON.stringify(input)}` };
+const schema = z
+  .object({
+    price: z.number(quoting),
+    http: z.object({ port: z.number(quoting) }).optional(),
+    limits: z.record(z.string(), z.number(quoting)).optional(),
+    hosts: z.array(z.object({ port: z.number(quoting) })).optional(),
+    owner: z.string().optional(),
+    url: z.string().optional(),
+  })
+  .superRefine(({ owner }, context) => {
+    if (owner !== undefined) context.addIssue({ code: "custom", path: ["owner", owner], message: owner });
+  });
+
+function apply({ url }: { readonly url?: string | undefined }): void {
+  if (url !== undefined) throw new Error(`failed to connect to ${url}`);
+}
+
+/** `settings` are merged into `{ price: 1 }`. `keys` are what a prefix source with one key per setting must name. */
+const faults = [
+  { settings: { price: secret }, paths: ["price"], keys: ["price"] },
+  { settings: { price: `${secret}2` }, paths: ["price"], keys: ["price"] },
+  { settings: { price: undefined, hosts: [] }, paths: ["price"], keys: ["price"] },
+  { settings: { http: { port: secret } }, paths: ["http.port"], keys: ["http"] },
+  { settings: { price: secret, http: 1 }, paths: ["price", "http"], keys: ["price", "http"] },
+  { settings: { limits: { [secret]: "x" } }, paths: ["limits.*"], keys: ["limits"] },
+  { settings: { hosts: [{ port: secret }] }, paths: ["hosts.0.port"], keys: ["hosts"] },
+  { settings: { owner: secret }, paths: ["owner.*"], keys: ["owner"] },
+  { settings: { url: secret }, paths: ["url"], keys: ["url"], code: "applyFailed" },
+  { settings: {}, paths: [], keys: [] },
+  { settings: { price: 2 }, paths: [], keys: [] },
+];
+
+eachTarget((world) => {
+  type Options = Partial<ConfigOptions<StandardSchema>> & Pick<ServiceOptions, "connection">;
+
+  const start = (name: string, sources: (client: Client) => ConfigSource[], { connection, ...rest }: Options = {}) =>
+    connectService({
+      name,
+      connection: { endpoints: world.server.endpoint, ...connection },
+      logger: silentLogger,
+      drainDelay: 0,
+      config: (client) => loadConfig<StandardSchema>({ schema, sources: sources(client), ...rest }),
+    });
+
+  /** Waits until `expected` is the service's only report, or until there is none, and returns its key. */
+  async function untilReported(client: Client, name: string, expected: object | undefined) {
+    const read = async () => (await client.kv.list({ prefix: `services/${name}/.registry/` })).items;
+    const contentOf = (items: Awaited<ReturnType<typeof read>>) =>
+      items.map(({ value }) => {
+        assert.ok(!value.includes(secret), value);
+        const { write: _, ...content } = JSON.parse(value)[1];
+        return content;
+      });
+    const wanted = expected === undefined ? [] : [expected];
+    await waitFor("the report", async () => isDeepStrictEqual(contentOf(await read()), wanted)).catch(async (error) => {
+      assert.deepEqual(contentOf(await read()), wanted);
+      throw error;
+    });
+    return (await read())[0];
+  }
+
+  for (const kind of ["prefix", "key", "file"] as const) {
+    test(`the report follows any sequence of faults in a ${kind}, and is written only if it changes`, async () => {
+      const [client, name] = [await world.connect(), `${world.prefix()}shop`];
+      const [key, file] = [`config/${name}`, join(mkdtempSync(join(directory, "file-")), "config.json")];
+      const source = { prefix: `cluster ${key}/*`, key: `cluster ${key}`, file: `file ${file}` }[kind];
+      const write = async (settings: object): Promise<void> => {
+        const values: Record<string, unknown> = { price: 1, ...settings };
+        if (kind === "file") return writeFileSync(file, JSON.stringify(values));
+        if (kind === "key") return void (await client.kv.put(key, JSON.stringify(values)));
+        const steps = Object.keys(schema.shape).map((field) =>
+          values[field] === undefined
+            ? op.delete(`${key}/${field}`)
+            : op.put(`${key}/${field}`, JSON.stringify(values[field])),
+        );
+        await client
+          .txn()
+          .then(...steps)
+          .commit();
+      };
+      await write({});
+      const sources = (own: Client) => [
+        defaultsSource({}),
+        kind === "file" ? fileSource(file) : clusterSource(own, kind === "key" ? { key } : { prefix: `${key}/` }),
+      ];
+      await using service = await start(name, sources, { apply: apply as () => void });
+      await service.serve({ port: 1 });
+      const registration = await client.kv.get(service.registration!.key);
+      let last: { expected: object | undefined; modRevision: bigint | undefined } | undefined;
+      for (const fault of [...faults, ...fc.sample(fc.constantFrom(...faults), { numRuns: 40 })]) {
+        await write(fault.settings);
+        await service.config.reload();
+        const settings = fault.paths.map((path, index) => ({
+          source,
+          path,
+          ...(kind === "file" ? {} : { key: kind === "key" ? key : `${key}/${fault.keys[index]}` }),
+        }));
+        const expected = settings.length === 0 ? undefined : { code: fault.code ?? "invalid", settings };
+        const modRevision = (await untilReported(client, name, expected))?.modRevision;
+        if (isDeepStrictEqual(expected, last?.expected)) assert.equal(modRevision, last?.modRevision);
+        last = { expected, modRevision };
+      }
+      assert.deepEqual(await client.kv.get(service.registration!.key), registration);
+    });
+  }
+
+  test("the report names the responsible source and key, except a name below a secret", async () => {
+    const [client, name] = [await world.connect(), `${world.prefix()}shop`];
+    const [prefix, shared] = [`config/${name}/`, `shared/${name}`];
+    await client.kv.put(`${prefix}price`, "1");
+    const sources = (own: Client) => [
+      defaultsSource({ price: "placeholder" }),
+      clusterSource(own, { prefix, required: true }),
+      clusterSource(own, { key: shared }),
+    ];
+    const strict = z.strictObject({ ...schema.shape, tokens: z.record(z.string(), z.number()).optional() });
+    await using _service = await start(name, sources, { schema: strict, secrets: ["tokens"] });
+    const inPrefix = (path: string, key: string) => ({ source: `cluster ${prefix}*`, path, key: prefix + key });
+    const cases = [
+      [`${prefix}http/port`, secret, [inPrefix("http.port", "http/port")]],
+      [`${prefix}http`, `port: ${secret}`, [inPrefix("http.port", "http")]],
+      [`${prefix}limits/acme`, secret, [inPrefix("limits.acme", "limits/acme")]],
+      [`${prefix}tokens/${secret}`, "x", [inPrefix("tokens.*", "tokens/*")]],
+      [`${prefix}prise`, secret, [inPrefix("", "*"), inPrefix("prise", "prise")]],
+      [`${prefix}price/net`, secret, [inPrefix("price.net", "price/net")]],
+      [`${prefix}binary`, Uint8Array.of(255), [inPrefix("binary", "binary")]],
+      [shared, `{"price": ${secret}`, [{ source: `cluster ${shared}`, path: "", key: shared }]],
+      [shared, `{"${secret}": 1}`, ["", "*"].map((path) => ({ source: `cluster ${shared}`, path, key: shared }))],
+    ] as const;
+    for (const [key, value, settings] of cases) {
+      await client.kv.put(key, Buffer.from(value), { codec: bytesCodec });
+      await untilReported(client, name, { code: "invalid", settings });
+      await client.kv.delete(key);
+      await untilReported(client, name, undefined);
+    }
+    await client.kv.delete(`${prefix}price`);
+    await untilReported(client, name, { code: "invalid", settings: [inPrefix("", "*")] });
+    await client.kv.put(`${prefix}url`, "x");
+    await untilReported(client, name, { code: "invalid", settings: [inPrefix("price", "price")] });
+    await client.kv.put(`${prefix}price`, "1");
+    const names = Array.from({ length: 10 }, (_, index) => `${index}${"n".repeat(2000)}`);
+    await client
+      .txn()
+      .then(...names.map((one) => op.put(`${prefix}limits/${one}`, "x")))
+      .commit();
+    const cut = (text: string) => `${text.slice(0, 500)}…`;
+    const settings = names
+      .slice(0, 6)
+      .map((one) => ({ source: `cluster ${prefix}*`, path: cut(`limits.${one}`), key: cut(`${prefix}limits/${one}`) }));
+    await untilReported(client, name, { code: "invalid", settings });
+  });
+
+  test("an instance that starts from its lastGood file reports that, until its source is valid or responds", async () => {
+    const [client, name] = [await world.connect(), `${world.prefix()}shop`];
+    const [key, lastGood] = [`config/${name}`, join(mkdtempSync(join(directory, "cache-")), "last-good.json")];
+    await client.kv.put(key, "price: 1");
+    const sources = (own: Client) => [clusterSource(own, { key })];
+    await (await start(name, sources, { lastGood })).close();
+    await client.kv.put(key, `price: ${secret}`);
+    const rejected = { code: "invalidWithFallback", settings: [{ source: `cluster ${key}`, path: "price", key }] };
+    {
+      await using _service = await start(name, sources, { lastGood });
+      await untilReported(client, name, rejected);
+    }
+    await untilReported(client, name, undefined);
+    const proxy = await TcpProxy.start(world.server.endpoint);
+    after(() => proxy.close());
+    await proxy.refuse();
+    await using remote = await world.connect({ endpoints: proxy.endpoint, lazy: true });
+    await using _service = await start(name, () => sources(remote), { lastGood, timeout: 1 });
+    await untilReported(client, name, { code: "unavailable", settings: [{ source: `cluster ${key}`, path: "" }] });
+    await proxy.accept();
+    await untilReported(client, name, rejected);
+    await client.kv.put(key, "price: 2");
+    await untilReported(client, name, undefined);
+  });
+
+  test("an instance that starts from an earlier release reports that", async () => {
+    const [client, name] = [await world.connect(), `${world.prefix()}shop`];
+    const releases = new ConfigReleases(client, `releases/${name}`);
+    await releases.publish({ price: 1 });
+    await releases.publish({ price: secret });
+    await using _service = await start(name, (own) => [releaseSource(own, `releases/${name}`)]);
+    const settings = [{ source: `releases releases/${name}`, path: "price" }];
+    await untilReported(client, name, { code: "invalidWithFallback", settings });
+    await releases.publish({ price: 2 });
+    await untilReported(client, name, undefined);
+  });
+
+  test("the report outlasts a lost session, ends with the instance, and is invisible to readers", async () => {
+    const [client, name] = [await world.connect(), `${world.prefix()}shop`];
+    const registry = new Registry(client);
+    await using _other = await registry.register({ service: name, address: "a:1" });
+    await using resolver = await registry.resolve(name);
+    await using catalog = await registry.openCatalog({ startsWith: name });
+    const events: string[] = [];
+    for (const event of ["change", "warning"] as const) {
+      resolver.on(event, () => events.push(`resolver ${event}`));
+      catalog.on(event, () => events.push(`catalog ${event}`));
+    }
+    await using service = await startMisconfigured(name, { endpoints: world.server.endpoint });
+    const prefix = `settings/${name}/`;
+    const expected = {
+      code: "invalid",
+      settings: [{ source: `cluster ${prefix}*`, path: "price", key: `${prefix}price` }],
+    };
+    assert.equal((await registry.inspect(name)).length, 1);
+    await client.lease.revoke((await defaultSession(service.client)).id);
+    await untilReported(client, name, expected);
+    await service.close();
+    assert.deepEqual(await client.kv.keys({ prefix: `services/${name}/.registry/` }), []);
+    // The watches are ordered, so this change follows all writes of the report.
+    const changed = Promise.all([once(resolver, "change"), once(catalog, "change")]);
+    await using _last = await registry.register({ service: name, address: "b:1" });
+    await changed;
+    assert.deepEqual(events.sort(), ["catalog change", "resolver change"]);
+  });
+});
