@@ -124,11 +124,20 @@ eachTarget((world) => {
       let last: { expected: object | undefined; modRevision: bigint | undefined } | undefined;
       for (const fault of [...faults, ...fc.sample(fc.constantFrom(...faults), { numRuns: 40 })]) {
         await write(fault.settings);
-        await service.config.reload();
-        const settings = fault.paths.map((path, index) => ({
+        const { config } = service;
+        const { items } = await client.kv.list({ prefix: key });
+        const isHandled = ({ modRevision }: (typeof items)[number]) =>
+          (config.rejection ?? config).revision >= modRevision;
+        await waitFor("the update is handled", () => items.every(isHandled));
+        await config.reload();
+        // `apply` may fail for any setting that differs from those in effect.
+        const changed =
+          fault.code === "applyFailed" && (config.current as { price: number }).price !== 1 ? ["price"] : [];
+        const keys = [...changed, ...fault.keys];
+        const settings = [...changed, ...fault.paths].map((path, index) => ({
           source,
           path,
-          ...(kind === "file" ? {} : { key: kind === "key" ? key : `${key}/${fault.keys[index]}` }),
+          ...(kind === "file" ? {} : { key: kind === "key" ? key : `${key}/${keys[index]}` }),
         }));
         const expected = settings.length === 0 ? undefined : { code: fault.code ?? "invalid", settings };
         const modRevision = (await untilReported(client, name, expected))?.modRevision;

@@ -8,16 +8,19 @@ import { Notice } from "../../ui/notice.tsx";
 const intervalMs = 5_000;
 
 /** The page reports a failure of its own stream, which needs the same cluster and the same permission. */
-export function ConfigProblems(selector: { readonly service: string } | { readonly prefix: string }): JSX.Element {
+export function ConfigProblems(
+  selector: { readonly service: string } | { readonly prefix: string },
+): JSX.Element | null {
   const { value } = useLoaded<Explanation>(`/config-problems?${new URLSearchParams(selector)}`, { intervalMs });
+  if (value === undefined || value.findings.length === 0) return null;
   return (
-    <>
-      {value?.findings.map(({ level, text, advice }) => (
+    <div class="findings">
+      {value.findings.map(({ level, text, advice }) => (
         <Notice key={text} level={level}>
           <p>{text}</p>
           {advice !== undefined && <Command>{advice}</Command>}
         </Notice>
       ))}
-    </>
+    </div>
   );
 }
