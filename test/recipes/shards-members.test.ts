@@ -121,11 +121,19 @@ for (const [shards, failsAfterMs] of [
 
 test("the period of standing aside doubles up to 15 minutes", () => {
   let nowMs = 0;
-  const standAside = new StandAside({ clock: { nowMs: () => nowMs } } as Client, "s", () => undefined);
+  let untilMs = 0;
+  const isDue = (atMs: number): boolean => (untilMs = atMs) <= nowMs;
+  const standAside = new StandAside({
+    name: "s",
+    maxRebalanceDelayMs: 0,
+    nowMs: () => nowMs,
+    isDue,
+    warn: () => undefined,
+  });
   for (const minutes of [1, 2, 4, 8, 15, 15]) {
-    standAside.update([3], new Set(), true);
-    assert.equal(standAside.untilMs - nowMs, minutes * 60_000);
-    nowMs = standAside.untilMs;
+    assert(standAside.update([{ failures: 3, slowestFailureMs: 0, startMs: undefined }], 1, true).isAside);
+    assert.equal(untilMs - nowMs, minutes * 60_000);
+    nowMs = untilMs;
   }
 });
 
@@ -147,7 +155,9 @@ for (const size of [2, 3, 5]) {
       current.reject(new Error("broken"));
       await sleep(5000);
     }
-    assert.equal(mostAside, size - 1);
+    assert(mostAside < size);
+    assert(periodsOf(sim.warnings).length <= size, "the members take turns");
+    assert.equal(observer.keys.owners.size, size);
   });
 }
 
@@ -197,6 +207,93 @@ for (const failing of [["0"], ["0", "1"]]) {
     assert.deepEqual([periodsOf(sim.warnings), sharesOf(first, second)], [[], `3,${3 - failing.length}`]);
   });
 }
+
+for (const [failsAfterMs, intervalMs] of [
+  [0, 500],
+  [5000, 5000],
+] as const) {
+  simulate(
+    `a member whose tasks fail after ${failsAfterMs} ms stands aside although shards keep being added`,
+    async (sim) => {
+      const start = async (task: Task) =>
+        startShards(await sim.connect(), "s", { shards: [] }, task).on("failure", () => undefined);
+      const [, healthy] = [await start(failAfter(failsAfterMs)), await start(serveShard)];
+      for (let id = 0; periodsOf(sim.warnings).length === 0; id++) {
+        assert(id * intervalMs < 130_000);
+        await healthy.add(String(id));
+        await sleep(intervalMs);
+      }
+      await waitFor("the takeover", () => healthy.running.length === healthy.ids.length, 40_000);
+    },
+  );
+}
+
+simulate("a member stands aside although a stuck task keeps a part of its share elsewhere", async (sim) => {
+  let stuck: string | undefined;
+  const healthy = join(await sim.connect(), 12, async (shard) => {
+    await serveShard(shard);
+    if ((stuck ??= shard.id) === shard.id) await new Promise(() => undefined);
+  });
+  await waitFor("the tasks", () => healthy.running.length === 12);
+  join(await sim.connect(), 12, failAfter(0));
+  await waitFor("the move", () => healthy.running.length === 7);
+  await waitFor("the takeover", () => healthy.running.length === 12, 120_000);
+});
+
+for (const startsAtMs of [30_000, 58_000, 61_000, 64_000]) {
+  simulate(`a member does not stay aside for a broken one after its own outage at ${startsAtMs} ms`, async (sim) => {
+    let outage = createDeferred<void>();
+    let isDown = false;
+    const task: Task = (shard) => (isDown ? failAfter(0)(shard) : Promise.race([serveShard(shard), outage.promise]));
+    const member = join(await sim.connect(), 12, task);
+    join(await sim.connect(), 12, failAfter(0));
+    await waitFor("the first period", () => periodsOf(sim.warnings).length === 1);
+    await sleep(startsAtMs);
+    isDown = true;
+    outage.reject(new Error("broken"));
+    await sleep(15_000);
+    [isDown, outage] = [false, createDeferred()];
+    await waitFor("the recovery", () => member.running.length === 12, 30_000);
+  });
+}
+
+simulate("a shard that fails slowly does not evict the tasks that have recovered beside it", async (sim) => {
+  let outage = createDeferred<void>();
+  let isDown = false;
+  const task: Task = (shard) => {
+    if (shard.id === "0") return failAfter(40_000)(shard);
+    return isDown ? failAfter(0)(shard) : Promise.race([serveShard(shard), outage.promise]);
+  };
+  const member = join(await sim.connect(), 8, task);
+  await waitFor("the tasks", () => member.running.length === 8);
+  join(await sim.connect(), 8, serveShard);
+  // The outage ends while shard 0 runs for the third time.
+  await waitFor("two failures", () => member.keys.owners.get("0")?.failures === 2, 100_000);
+  isDown = true;
+  outage.reject(new Error("broken"));
+  await sleep(4000);
+  [isDown, outage] = [false, createDeferred()];
+  await sleep(150_000);
+  assert.deepEqual([periodsOf(sim.warnings), member.ownerOf("0")?.isLocal], [[], true]);
+});
+
+simulate("a shard that is replaced by another moves no running task", async ({ connect }) => {
+  let starts = 0;
+  const members: Shards[] = [];
+  const ids = Array.from({ length: 50 }, (_, id) => String(id));
+  while (members.length < 5) {
+    members.push(startShards(await connect(), "s", { shards: ids }, (shard) => ++starts && serveShard(shard)));
+  }
+  await sleep(20_000);
+  starts = 0;
+  for (const id of ids) {
+    await members[0]!.remove(id);
+    await sleep(300);
+    await members[0]!.add(`new-${id}`);
+    await sleep(300);
+  }
+  assert.equal(starts, 50);
+});
 
 for (const older of ["lives", "was killed", "was paused", "has left"]) {
   simulate(`two members with one address are reported only if the older one lives: it ${older}`, async (sim) => {

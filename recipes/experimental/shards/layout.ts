@@ -50,11 +50,13 @@ export interface Entry extends Pick<KeyValue, "value" | "leaseId" | "createRevis
   readonly isSending: boolean;
   /** Of a member: whether it takes no share, because it stands aside or tasks of a lost session still run there. */
   readonly isBlocked: boolean;
+  /** Of a member: whether its tasks keep failing and none is healthy, so that no other member stands aside for it. */
+  readonly isFailing: boolean;
 }
 
 /** Any value is accepted: an owner key blocks its shard, regardless of which client wrote it. */
 export function toEntry({ value, leaseId, createRevision, modRevision }: KeyValue): Entry {
-  const { member, address, rank, failures, stuck, isSending, isBlocked } = parseFields(value);
+  const { member, address, rank, failures, stuck, isSending, isBlocked, isFailing } = parseFields(value);
   return {
     value,
     leaseId,
@@ -67,6 +69,7 @@ export function toEntry({ value, leaseId, createRevision, modRevision }: KeyValu
     stuck: Array.isArray(stuck) ? stuck.map(String) : [],
     isSending: isSending === true,
     isBlocked: isBlocked === true,
+    isFailing: isFailing === true,
   };
 }
 

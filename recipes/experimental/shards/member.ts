@@ -20,7 +20,7 @@ import type { ShardMap } from "./shard-map.ts";
 export interface Plan {
   readonly isLeaving: boolean;
   /** The fields of the member key. */
-  readonly status: Pick<Entry, "stuck" | "isSending" | "isBlocked">;
+  readonly status: Pick<Entry, "stuck" | "isSending" | "isBlocked" | "isFailing">;
   readonly claims: readonly string[];
   /** Owner keys that no task uses or will use. */
   readonly releases: readonly (readonly [id: string, token: bigint])[];
@@ -57,9 +57,11 @@ export class Member implements Disposable {
     return this.#map.keys.members.get(this.id);
   }
 
-  /** Another member that takes a share, as the view shows it. */
+  /** Another member that takes a share and can run it, as the view shows it. */
   get substitute(): readonly [id: string, entry: Entry] | undefined {
-    return [...this.#map.keys.members].find(([id, { isBlocked }]) => id !== this.id && !isBlocked);
+    return [...this.#map.keys.members].find(
+      ([id, { isBlocked, isFailing }]) => id !== this.id && !isBlocked && !isFailing,
+    );
   }
 
   /**

@@ -52,7 +52,7 @@ export interface ShardContext<State = void> {
    *
    * @throws {QuorateError} `FAILED_PRECONDITION` if this task has called it before.
    */
-  readonly serveUntilAborted: (state: State) => Promise<void>;
+  serveUntilAborted(this: void, state: State): Promise<void>;
 }
 
 /**

@@ -49,7 +49,7 @@ export interface ShardsOptions extends RecipeOptions, ShardMapOptions {
   /** Where other processes reach this member: `host:port` or `unix:PATH`. No other member may have it. Default: none, so they cannot call it. */
   readonly address?: string | undefined;
   /**
-   * How long the members must be unchanged before running tasks move, so that a deploy moves each shard once. Shards
+   * How long the members and the number of shards must be unchanged before running tasks move, so that a deploy moves each shard once. Shards
    * without an owner never wait for it. Default: `"5s"`.
    */
   readonly rebalanceDelay?: Duration | undefined;
@@ -250,7 +250,7 @@ export class Shards<State = void> extends ShardMap {
     using deadline = new WaitDeadline(this.client, `the task of ${run.label}`, options);
     await run.untilReady(deadline.signal);
     if (deadline.isCanceled) throw deadline.error;
-    if (!deadline.isOver) return;
+    if (!deadline.isOver || options.timeout === 0) return;
     const text = `failed to call ${run.label}: its task is not ready; it must call serveUntilAborted(state) once it has loaded`;
     this.#warnOfUnready(text, new QuorateError("RUN_OVERDUE", text));
   }

@@ -5,6 +5,7 @@
 // - The pool outlives sessions, so a shard that this process claims again waits for its previous task.
 
 import type { Client } from "../../../sdk/index.ts";
+import { onAbort } from "../../../sdk/internal/abort.ts";
 import { backoffMs } from "../../../sdk/internal/backoff.ts";
 import type { Warn } from "../../../sdk/internal/warn.ts";
 import { maxRestartDelayMs } from "../jobs/singleton.ts";
@@ -12,7 +13,7 @@ import { assign } from "./assignment.ts";
 import type { ShardState } from "./layout.ts";
 import type { Member, Plan } from "./member.ts";
 import { ShardRun } from "./shard-run.ts";
-import { StandAside } from "./stand-aside.ts";
+import { type ShardHealth, StandAside } from "./stand-aside.ts";
 
 interface PoolOptions<State> {
   readonly restartDelayMs: number;
@@ -26,13 +27,17 @@ interface PoolOptions<State> {
 }
 
 /** A shard that this process owns. */
-interface Slot {
+interface Slot extends ShardHealth {
   readonly id: string;
   token: bigint;
   spentToken: bigint;
   failures: number;
+  slowestFailureMs: number;
+  startMs: number | undefined;
   restartAtMs: number;
 }
+
+const newSlot = { token: 0n, spentToken: 0n, failures: 0, slowestFailureMs: 0, startMs: undefined, restartAtMs: 0 };
 
 /** The starts of this period may happen at once. */
 const burstMs = 1000;
@@ -63,7 +68,13 @@ export class TaskPool<State> {
     this.#name = name;
     this.#keys = keys;
     this.#options = options;
-    this.#standAside = new StandAside(client, name, options.warn);
+    this.#standAside = new StandAside({
+      name,
+      maxRebalanceDelayMs: maxRebalanceDelays * options.rebalanceDelayMs,
+      nowMs: () => client.clock.nowMs(),
+      isDue: (atMs) => this.#isDue(atMs),
+      warn: options.warn,
+    });
   }
 
   /** Starts and stops the tasks that are due, and returns the writes that the view calls for. */
@@ -89,11 +100,6 @@ export class TaskPool<State> {
       // Together, the senders stop tasks as fast as the receivers start them.
       if (this.#takeTurn(sendersPerReceiver)) run.stop("moving");
     }
-    // Failing shards move first, so a part of the share says nothing about the member that has received it.
-    const share = slots.filter(isWanted);
-    const failures = share.length < quota ? [] : share.map((slot) => slot.failures);
-    this.#standAside.update(failures, new Set(this.runs.values()), member.substitute !== undefined);
-    const isStandingAside = !this.#isDue(this.#standAside.untilMs);
     const spent = [...kept].filter(({ token, spentToken }) => token === spentToken);
     const ready = [...kept].filter((slot) => slot.token !== slot.spentToken && !this.runs.has(slot.id));
     // The longest wait comes first, so that frequent restarts starve no shard.
@@ -102,10 +108,15 @@ export class TaskPool<State> {
       void this.#run(slot, member);
     }
     const stuck = [...this.runs].filter(([, { isStuck }]) => isStuck).map(([id]) => id);
-    const isBlocked = isStandingAside || [...this.runs.values()].some(({ session }) => session !== member.session);
+    const { isAside, isFailing } = this.#standAside.update(
+      slots.filter(isWanted),
+      quota,
+      member.substitute !== undefined,
+    );
+    const isBlocked = isAside || [...this.runs.values()].some(({ session }) => session !== member.session);
     return {
       isLeaving,
-      status: { stuck: stuck.slice(0, maxReportedStuck), isSending, isBlocked },
+      status: { stuck: stuck.slice(0, maxReportedStuck), isSending, isBlocked, isFailing },
       claims,
       releases: released.map(({ id, token }) => [id, token]),
       rewrites: spent.map(({ id, token, failures }) => [id, token, failures]),
@@ -138,11 +149,12 @@ export class TaskPool<State> {
     }
     for (const [id, owner] of owners) {
       if (!member.owns(owner)) continue;
-      const slot = this.#slots.get(id) ?? { id, token: 0n, spentToken: 0n, failures: 0, restartAtMs: 0 };
+      const slot = this.#slots.get(id) ?? { id, ...newSlot };
       slot.token = owner.modRevision;
       this.#slots.set(id, slot);
     }
-    const current = String([...members.keys()]);
+    // A removal changes the quotas too, and an addition often follows it.
+    const current = String([ids.size, ...members.keys()]);
     if (current !== this.#members) this.#membersChangedMs = this.#client.clock.nowMs();
     this.#members = current;
   }
@@ -151,14 +163,18 @@ export class TaskPool<State> {
     const { clock, random } = this.#client;
     const run = new ShardRun<State>(session, this.#name, slot.id, slot.token);
     const startMs = clock.nowMs();
+    slot.startMs = startMs;
+    onAbort(run.context.signal, () => (slot.startMs = undefined));
     slot.spentToken = slot.token;
     this.runs.set(slot.id, run);
     const hasFailed = await this.#options.execute(run);
     this.runs.delete(slot.id);
+    const durationMs = clock.nowMs() - startMs;
     // A task that has outlasted the longest delay was healthy, so its failure starts a new backoff.
-    const wasHealthy = clock.nowMs() - startMs > maxRestartDelayMs;
+    const wasHealthy = durationMs > maxRestartDelayMs;
     if (wasHealthy) this.#standAside.resetBackoff();
     if (wasHealthy || !hasFailed) slot.failures = 0;
+    slot.slowestFailureMs = slot.failures === 0 ? 0 : Math.max(slot.slowestFailureMs, durationMs);
     if (hasFailed) slot.failures += 1;
     const initialMs = this.#options.restartDelayMs;
     const backoff = { initialMs, maxMs: Math.max(initialMs, maxRestartDelayMs) };

@@ -27,7 +27,7 @@ const pagePorts = /\b8[0-9]{3}\b/g;
 const skippedCommands = /^(npm .*|npx tsx .*|npx quorate)\n/gm;
 /** Code that may run until it is stopped. */
 const longRunning =
-  /--watch|quorate registry serve|for await|for \(;;\)|\.listen\(|\.ref\(\)|const \w+ = startShards[(<]/;
+  /--watch|quorate registry serve|for await|for \(;;\)|\.listen\(|\.ref\(\)|const \w+ = startShards\(/;
 
 /** Creates shims for `quorate`, `etcdctl` and `npx` and returns their directory. `etcdctl` runs Quorate's CLI. */
 function createShims(dir: string): string {
