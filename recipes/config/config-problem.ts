@@ -2,9 +2,10 @@
 // description therefore holds no value and no message, and no name that is part of a value.
 
 import { isDeepStrictEqual } from "node:util";
-import type { ConfigSourceState, Slot } from "./config-sources.ts";
+import { type ConfigSourceState, lacksRequired, type Slot } from "./config-sources.ts";
 import {
   type ConfigTree,
+  differingPaths,
   findPaths,
   isTree,
   type Path,
@@ -39,16 +40,46 @@ export interface ConfigProblem {
 /** One more than reports show, so that they can tell that there are more. */
 export const maxSettings = 6;
 
+/** Deeper names are withheld. The cost of a location grows with the square of its depth. */
+const maxDepth = 16;
+
 export interface ValidationContext {
-  /** The schema, with the names that it has read in the validation. */
+  /** Must not have observed a validation: a schema may read a name because a secret refers to it. */
   readonly root: SchemaNode;
   readonly secrets: PathPatterns;
   /** Returns a state's values under the names and readings of the validation. */
   readonly treeOf: (state: ConfigSourceState | undefined) => ConfigTree;
 }
 
-/** Returns the source in which to correct `path`. */
-export function responsibleSlot(slots: readonly Slot[], path: Path, { treeOf }: ValidationContext): Slot {
+/** Returns where to correct the newest states, whose validation or `apply` has just failed for the settings at `paths`. */
+export function locateFailure(
+  slots: readonly Slot[],
+  paths: readonly Path[],
+  context: ValidationContext,
+): readonly SettingLocation[] {
+  const unusable = slots.find(({ source, state }) => state && (state.problems[0] ?? lacksRequired(source, state)));
+  const rejected =
+    unusable?.state?.problems.map(({ path }) => locateSetting(unusable, path, context, { isMalformed: true })) ??
+    paths.map((path) => locateSetting(responsibleSlot(slots, path, context), path, context));
+  const updated = slots.filter(({ state, inEffect }) => state !== inEffect);
+  if (rejected.length === 0) return (unusable ? [unusable] : updated).map((slot) => locateSetting(slot, [], context));
+  // A setting that has not changed was made invalid by one that has.
+  const placeOf = ({ source, key }: SettingLocation): string => JSON.stringify([source, key]);
+  const changes = updated.flatMap((slot) => changedLeaves(slot).map((path) => locateSetting(slot, path, context)));
+  const causes = new Map(changes.map((change) => [placeOf(change), change]));
+  const isExplained = rejected.every((setting) => causes.has(placeOf(setting)));
+  for (const setting of rejected) causes.delete(placeOf(setting));
+  const settings = isExplained ? rejected : [...rejected, ...causes.values()];
+  return [...new Map(settings.map((setting) => [JSON.stringify(setting), setting])).values()];
+}
+
+function changedLeaves({ state, inEffect }: Slot): readonly Path[] {
+  if (state === undefined || inEffect === undefined) return [];
+  const leavesAt = (path: Path) => findPaths(valueAt(state.tree, path), (value) => !isTree(value), path);
+  return differingPaths(inEffect.tree, state.tree).flatMap(leavesAt);
+}
+
+function responsibleSlot(slots: readonly Slot[], path: Path, { treeOf }: ValidationContext): Slot {
   const isResponsible = ({ inEffect, state = inEffect }: Slot): boolean => {
     const [value, previous] = [valueAt(treeOf(state), path), valueAt(treeOf(inEffect), path)];
     // A single value overrides all earlier sources. An object or a missing value is due to the source that has changed.
@@ -57,20 +88,20 @@ export function responsibleSlot(slots: readonly Slot[], path: Path, { treeOf }: 
   return slots.findLast(isResponsible) ?? slots.findLast(({ source }) => source.kind === "live") ?? slots.at(-1)!;
 }
 
-export function locateSetting(slot: Slot, path: Path, context: ValidationContext): SettingLocation {
+/** A malformed key exists, but is missing from the tree. */
+function locateSetting(slot: Slot, fullPath: Path, context: ValidationContext, { isMalformed = false } = {}) {
   const { source, state, inEffect } = slot;
+  const path = fullPath.slice(0, maxDepth + 1);
   const { client, range } = (source.kind === "live" && source.location) || {};
   // A deleted key is found only in the state that is still in effect.
   const holder = [state, inEffect].find((one) => valueAt(context.treeOf(one), path) !== undefined) ?? state;
-  // A malformed key is missing from the tree.
-  const isMalformed = state?.problems.some((problem) => problem.path === path) === true;
   const keyPath = typeof range !== "object" ? [] : isMalformed ? path : keyPathOf(holder, path);
-  // A schema can put a value into the path of an issue, so the name must exist.
+  // A schema can put a value into the path of an issue, so the key must exist.
   const isKeyName = (at: Path): boolean =>
-    at.length <= keyPath.length && !context.secrets.has(at) && (isMalformed || valueAt(holder?.tree, at) !== undefined);
-  const withheldAt = path.findIndex((_, index) => {
-    const at = path.slice(0, index + 1);
-    return !isKeyName(at) && !isDeclared(at, context.treeOf(holder), context.root);
+    at.length <= keyPath.length && !context.secrets.has(at) && (isMalformed || valueAt(state?.tree, at) !== undefined);
+  const withheldAt = path.findIndex((name, index) => {
+    const parent = path.slice(0, index).reduce((node, part) => node.child(part), context.root);
+    return index === maxDepth || !(isKeyName([...parent.path, name]) || parent.declared.has(name));
   });
   const shown = withheldAt === -1 ? path : path.slice(0, withheldAt);
   const text = withheldAt === -1 ? pathText(path) : [pathText(shown), "*"].filter(Boolean).join(".");
@@ -87,14 +118,4 @@ function keyPathOf(state: ConfigSourceState | undefined, path: Path): Path {
   const prefixes = path.map((_, index) => path.slice(0, index + 1));
   const isKey = (at: Path): boolean => texts?.[pathId(at)] !== undefined || !isTree(valueAt(tree, at) ?? {});
   return prefixes.find(isKey) ?? path;
-}
-
-/** Whether the last name of `path` is an index, or comes from the schema. The keys of a record do not. */
-function isDeclared(path: Path, tree: ConfigTree, root: SchemaNode): boolean {
-  const [parentPath, name] = [path.slice(0, -1), path.at(-1)!];
-  if (Array.isArray(valueAt(tree, parentPath))) return valueAt(tree, path) !== undefined;
-  const parent = parentPath.reduce((node, part) => node.child(part), root);
-  // A hand-written schema may have read the name because a value refers to it.
-  const isValue = (): boolean => findPaths(tree, (value) => value === name).length > 0;
-  return parent.declared.has(name) && (parent.child(name).isDescribed || !isValue());
 }

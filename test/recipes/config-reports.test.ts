@@ -6,6 +6,8 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, test } from "node:test";
 import { isDeepStrictEqual } from "node:util";
+import { type } from "arktype";
+import * as v from "valibot";
 import { z } from "zod";
 import {
   type ConfigOptions,
@@ -15,6 +17,7 @@ import {
   connectService,
   defaultSession,
   defaultsSource,
+  envSource,
   fileSource,
   loadConfig,
   Registry,
@@ -58,12 +61,64 @@ const faults = [
   { settings: { http: { port: secret } }, paths: ["http.port"], keys: ["http"] },
   { settings: { price: secret, http: 1 }, paths: ["price", "http"], keys: ["price", "http"] },
   { settings: { limits: { [secret]: "x" } }, paths: ["limits.*"], keys: ["limits"] },
-  { settings: { hosts: [{ port: secret }] }, paths: ["hosts.0.port"], keys: ["hosts"] },
+  {
+    settings: { limits: Object.fromEntries([..."abcdefg"].map((name) => [name, "x"])), hosts: [1] },
+    paths: ["limits.*", "hosts.*"],
+    keys: ["limits", "hosts"],
+  },
+  { settings: { hosts: [{ port: secret }] }, paths: ["hosts.*"], keys: ["hosts"] },
   { settings: { owner: secret }, paths: ["owner.*"], keys: ["owner"] },
   { settings: { url: secret }, paths: ["url"], keys: ["url"], code: "applyFailed" },
   { settings: {}, paths: [], keys: [] },
   { settings: { price: 2 }, paths: [], keys: [] },
 ];
+
+const numericSecret = 4815162342;
+const entryOf = ({ apiKey }: { readonly apiKey: unknown }): string => String(apiKey).toLowerCase();
+const lacksQuota = (settings: { readonly apiKey: unknown; readonly quotas: object }): boolean =>
+  !(entryOf(settings) in settings.quotas);
+const zodLookup = (quotas: z.ZodType<object>) =>
+  z.object({ apiKey: z.unknown(), quotas }).superRefine((settings, context) => {
+    if (lacksQuota(settings)) context.addIssue({ code: "custom", path: ["quotas", entryOf(settings)] });
+  });
+
+/** Schemas that look up a secret in a record, and put it into the path of their issue. */
+const lookups: Record<string, StandardSchema> = {
+  zodAny: zodLookup(z.any()),
+  zodRecord: zodLookup(z.record(z.string(), z.number())),
+  arktype: type({ apiKey: "unknown", quotas: "Record<string, number>" }).narrow(
+    (settings, context) => !lacksQuota(settings) || context.reject({ path: ["quotas", entryOf(settings)] }),
+  ),
+  handWritten: {
+    "~standard": {
+      version: 1,
+      vendor: "test",
+      validate(value) {
+        const settings = value as Parameters<typeof lacksQuota>[0];
+        return lacksQuota(settings) ? { issues: [{ message: "", path: ["quotas", entryOf(settings)] }] } : { value };
+      },
+    },
+  },
+};
+
+const isOrdered = ({ min, max }: { readonly min: number; readonly max: number }): boolean => !(min > max);
+
+/** Schemas that blame `max` if `min` exceeds it. */
+const ranges: Record<string, StandardSchema> = {
+  zod: z
+    .object({ min: z.number(), max: z.number(), http: z.object({ port: z.number() }) })
+    .refine(isOrdered, { path: ["max"] }),
+  valibot: v.pipe(
+    v.object({ min: v.number(), max: v.number(), http: v.object({ port: v.number() }) }),
+    v.forward(
+      v.check((settings) => isOrdered(settings)),
+      ["max"],
+    ),
+  ),
+  arktype: type({ min: "number", max: "number", http: { port: "number" } }).narrow(
+    (settings, context) => isOrdered(settings) || context.reject({ path: ["max"] }),
+  ),
+};
 
 eachTarget((world) => {
   type Options = Partial<ConfigOptions<StandardSchema>> & Pick<ServiceOptions, "connection">;
@@ -82,7 +137,6 @@ eachTarget((world) => {
     const read = async () => (await client.kv.list({ prefix: `services/${name}/.registry/` })).items;
     const contentOf = (items: Awaited<ReturnType<typeof read>>) =>
       items.map(({ value }) => {
-        assert.ok(!value.includes(secret), value);
         const { write: _, ...content } = JSON.parse(value)[1];
         return content;
       });
@@ -91,7 +145,76 @@ eachTarget((world) => {
       assert.deepEqual(contentOf(await read()), wanted);
       throw error;
     });
+    assert.deepEqual(await findLeaks(client), []);
     return (await read())[0];
+  }
+
+  /** Searches the whole store, apart from the sources. */
+  async function findLeaks(client: Client): Promise<string[]> {
+    const { items } = await client.kv.list({ from: "\0" }, { codec: bytesCodec });
+    return items
+      .filter(({ key }) => !/^(config|shared|releases)\//.test(key))
+      .map(({ key, value }) => `${key} ${Buffer.from(value)}`)
+      .filter((text) => text.toLowerCase().includes(secret) || text.includes(String(numericSecret)));
+  }
+
+  test("no schema can move a secret into the path of a report", async () => {
+    const client = await world.connect();
+    const leaks: string[] = [];
+    for (const [library, schema] of Object.entries(lookups))
+      for (const apiKey of [secret, secret.toUpperCase(), numericSecret])
+        for (const layout of ["document", "key per entry"]) {
+          const name = `${world.prefix()}shop`;
+          const [prefix, entry] = [`config/${name}/`, entryOf({ apiKey })];
+          const key = layout === "document" ? `${prefix}quotas` : `${prefix}quotas/${entry}`;
+          await client.kv.put(key, layout === "document" ? `{"${entry}": 1}` : "1");
+          const sources = (own: Client) => [
+            defaultsSource({ quotas: {} }),
+            clusterSource(own, { prefix }),
+            envSource({ prefix: "APP_", variables: { APP_API_KEY: String(apiKey) } }),
+          ];
+          await using _service = await start(name, sources, { schema, secrets: ["apiKey"] });
+          await (layout === "document" ? client.kv.put(key, '{"other": 1}') : client.kv.delete(key));
+          await waitFor("the report", async () => (await client.kv.count({ prefix: `services/${name}/` })) > 0);
+          if ((await findLeaks(client)).some((text) => text.includes(name)))
+            leaks.push(`${library}, ${apiKey}, ${layout}`);
+        }
+    assert.deepEqual(leaks, []);
+  });
+
+  for (const [library, schema] of Object.entries(ranges)) {
+    test(`the report names a missing key, and a change that invalidates another setting (${library})`, async () => {
+      const [client, name] = [await world.connect(), `${world.prefix()}shop`];
+      const prefix = `config/${name}/`;
+      const good: Record<string, string> = { min: "1", "http/port": "1" };
+      for (const [key, value] of Object.entries(good)) await client.kv.put(prefix + key, value);
+      const sources = (own: Client) => [defaultsSource({ max: 10 }), clusterSource(own, { prefix })];
+      await using _service = await start(name, sources, { schema });
+      const at = (key: string) => ({ source: `cluster ${prefix}*`, path: key.replaceAll("/", "."), key: prefix + key });
+      const cases = [
+        [{ min: undefined }, [at("min")]],
+        [{ min: "50" }, [{ source: "defaults", path: "max" }, at("min")]],
+        [{ http: "5" }, [at("http/port"), at("http")]],
+        // A rejected value that has changed explains itself.
+        [{ min: "2", "http/port": "x" }, [at("http/port")]],
+        [{ [`min/${"a/".repeat(10_000)}a`]: "1" }, [at(`min/${"a/".repeat(15)}*`)]],
+      ] as const;
+      for (const [changes, settings] of cases) {
+        const write = (values: Record<string, string | undefined>) => {
+          const steps = Object.keys(changes).map((key) =>
+            values[key] === undefined ? op.delete(prefix + key) : op.put(prefix + key, values[key]),
+          );
+          return client
+            .txn()
+            .then(...steps)
+            .commit();
+        };
+        await write(changes);
+        await untilReported(client, name, { code: "invalid", settings });
+        await write(good);
+        await untilReported(client, name, undefined);
+      }
+    });
   }
 
   for (const kind of ["prefix", "key", "file"] as const) {
