@@ -3,8 +3,7 @@ import { z } from "zod";
 import { watchShards } from "../../../../recipes/index.ts";
 import { parseHolder } from "../../../../recipes/internal.ts";
 import { formatLeaseId } from "../../../../sdk/internal.ts";
-import { readServices } from "../../diagnostics/explain/holder-service.ts";
-import { statusOf, toHolder } from "../../diagnostics/explain/shards.ts";
+import { statusOf } from "../../diagnostics/explain/shards.ts";
 import type { Route } from "../http/routes.ts";
 import { validate } from "../http/validate.ts";
 import type { ShardList, ShardRow } from "../shared/coordination.ts";
@@ -31,23 +30,20 @@ export const shardRoutes: readonly Route[] = [
       const nowMs = clock.wallMs();
       const all = [...new Set([...ids, ...owners.keys()])]
         .sort(byNumberOrText)
-        .map((id) => ({ id, status: statusOf(map.keys, id, nowMs), entry: owners.get(id) }));
+        .map((id) => ({ id, status: statusOf(map.keys, id, nowMs), entry: owners.get(id) }) as const);
       const unhealthy = all.filter(({ status }) => status !== "owned");
       const wantedId = find !== "" && by === "key" ? map.shardOf(find) : find;
       const found = find !== "" ? all.filter(({ id }) => id === wantedId) : show === "all" ? all : unhealthy;
       const pages = Math.max(1, Math.ceil(found.length / pageSize));
       const page = Math.min(requested, pages - 1);
       const listed = found.slice(page * pageSize, (page + 1) * pageSize);
-      const entries = listed.flatMap(({ entry }) => entry ?? []);
-      const services = await readServices(client, entries.map(toHolder), signal);
       const shards = listed.map(({ id, status, entry }): ShardRow => {
         if (entry === undefined) return { id, status };
         const { leaseId, address, failures, modRevision, value } = entry;
         const info = parseHolder(value);
         const owner = {
           leaseId: formatLeaseId(leaseId),
-          ...(info && { host: info.host, processId: info.pid }),
-          service: info?.service ?? services.get(leaseId),
+          ...(info && { host: info.host, processId: info.pid, service: info.service }),
         };
         return { id, status, owner, address, failures, token: modRevision.toString() };
       });

@@ -18,8 +18,8 @@ import { isDenied } from "../../../../sdk/internal.ts";
 import { byteStringFrom, bytesOf, endOfPrefix } from "../../../lib/byte-string.ts";
 import { groupBy } from "../../../lib/collections/group-by.ts";
 import { mapConcurrently } from "../../../lib/map-concurrently.ts";
-import { serviceAmong } from "../../diagnostics/explain/holder-service.ts";
-import { type KeyLeasePage, listKeyLeases, readLease, type VisibleLease } from "../../diagnostics/key-leases.ts";
+import { readServices } from "../../diagnostics/explain/candidate-service.ts";
+import { type KeyLeasePage, listKeyLeases } from "../../diagnostics/key-leases.ts";
 import { ApiError } from "../http/api-error.ts";
 import type { LockKind } from "../shared/coordination.ts";
 
@@ -33,6 +33,7 @@ export interface Contender extends Found {
   readonly token: bigint;
   readonly info: HolderInfo | undefined;
   readonly job: "singleton" | "schedule" | undefined;
+  readonly service: string | undefined;
   /** The key's value if it is not holder metadata, which makes it an election candidate's value. */
   readonly value: string | undefined;
 }
@@ -57,8 +58,6 @@ export interface LockScan {
 interface Lease {
   readonly remainingMs: number;
   readonly ttlMs: number;
-  /** The service that is registered on the lease. In a {@link Contender}, the one in its value takes precedence. */
-  readonly service: string | undefined;
 }
 
 interface Found extends LockKey, Lease {
@@ -82,10 +81,9 @@ export async function scanLeases(client: Client, signal: AbortSignal): Promise<L
   await mapConcurrently(ids.slice(0, maxLeases), maxConcurrentRequests, async (leaseId) => {
     try {
       const lease = await client.lease.timeToLive(leaseId, { keys: true, signal });
-      const keys = lease?.keys.flatMap((key) => lockKeys(key, leaseId)) ?? [];
-      if (lease === undefined || keys.length === 0) return;
-      const described = await describeLease(client, lease, signal);
-      for (const key of keys) found.push({ ...key, ...described });
+      if (lease === undefined) return;
+      const times = { remainingMs: lease.remainingMs, ttlMs: lease.grantedTtlMs };
+      for (const key of lease.keys) for (const locks of lockKeys(key, leaseId)) found.push({ ...locks, ...times });
     } catch (error) {
       if (!isDenied(error)) throw error;
       isHidden = true;
@@ -165,16 +163,11 @@ function lockKeys(key: string, leaseId: bigint): readonly LeasedKey[] {
   return found && kind ? [{ ...found, kind, key, leaseId }] : [];
 }
 
-async function describeLease(client: Client, lease: VisibleLease, signal: AbortSignal): Promise<Lease> {
-  const service = await serviceAmong(client, lease.keys, signal);
-  return { remainingMs: lease.remainingMs, ttlMs: lease.grantedTtlMs, service };
-}
-
 async function withLeases(client: Client, keys: readonly LeasedKey[], signal: AbortSignal): Promise<readonly Found[]> {
   const leases = new Map<bigint, Lease>();
   await mapConcurrently([...new Set(keys.map(({ leaseId }) => leaseId))], maxConcurrentRequests, async (id) => {
-    const lease = await readLease(client, id, signal);
-    if (lease !== undefined) leases.set(id, await describeLease(client, lease, signal));
+    const lease = await client.lease.timeToLive(id, { signal });
+    if (lease !== undefined) leases.set(id, { remainingMs: lease.remainingMs, ttlMs: lease.grantedTtlMs });
   });
   return keys.flatMap((key) => {
     const lease = leases.get(key.leaseId);
@@ -194,7 +187,10 @@ async function assemble(client: Client, found: readonly Found[], signal: AbortSi
     // The key was deleted, or attached to another lease, after it was listed.
     return kv?.leaseId === entry.leaseId ? [toContender(entry, kv)] : [];
   });
-  return [...groupBy(current, ({ kind, name }) => `${kind} ${name}`).values()].map((contenders) => {
+  const candidates = current.filter(({ value }) => value !== undefined);
+  const services = await readServices(client, candidates, signal);
+  const named = current.map((one) => (one.value === undefined ? one : { ...one, service: services.get(one.leaseId) }));
+  return [...groupBy(named, ({ kind, name }) => `${kind} ${name}`).values()].map((contenders) => {
     const { kind, name } = contenders[0]!;
     contenders.sort((a, b) => (a.token < b.token ? -1 : 1));
     const shared = decodeSharedLimit(values.get(sharedLimitKey(name))?.value);
@@ -233,14 +229,8 @@ function toContender(entry: Found, { value, createRevision }: KeyValue<Uint8Arra
   const text = decoder.decode(value);
   const info = parseHolder(text);
   const isProclaimed = entry.kind === "lock" && entry.key !== entry.name && info === undefined && text !== "";
-  return {
-    ...entry,
-    token: createRevision,
-    info,
-    job: jobOf(text),
-    service: info?.service ?? entry.service,
-    value: isProclaimed ? text.slice(0, maxValueLength) : undefined,
-  };
+  const shown = isProclaimed ? text.slice(0, maxValueLength) : undefined;
+  return { ...entry, token: createRevision, info, job: jobOf(text), service: info?.service, value: shown };
 }
 
 async function readAll(

@@ -7,6 +7,7 @@ import {
   toLockContender,
 } from "../../../../recipes/ownership/contenders.ts";
 import { finding } from "../finding.ts";
+import { readServices } from "./candidate-service.ts";
 import {
   type ExplainContext,
   type Explanation,
@@ -20,7 +21,6 @@ import {
   withLease,
   withService,
 } from "./explanation.ts";
-import { readServices } from "./holder-service.ts";
 import { isLockValue } from "./names.ts";
 import { readKeysBelow, readWaitQueue } from "./wait-queue.ts";
 
@@ -42,7 +42,8 @@ export async function explainElection(context: ExplainContext): Promise<Explanat
   if (contenders.length === 0 && past.length === 0 && below.remarks.length === 0) return undefined;
   const pastValues = departures.flatMap(({ last }) => (last && isContender(name, last) ? [textOf(last.value)] : []));
   const job = contenders.length > 0 ? currentJob : jobAmong(pastValues);
-  const services = await readServices(client, contenders.slice(0, 1 + maxListed).map(toLockContender), signal);
+  const unnamed = contenders.slice(0, 1 + maxListed).filter(({ value }) => parseHolder(value) === undefined);
+  const services = await readServices(client, unnamed, signal);
   const [first, ...candidates] = contenders.map((contender, index) =>
     toParticipant(index === 0 ? "present" : "waiting", contender, services.get(contender.leaseId)),
   );
@@ -77,6 +78,6 @@ export async function explainElection(context: ExplainContext): Promise<Explanat
 const jobAmong = (values: readonly string[]) => values.map(jobOf).find((job) => job !== undefined);
 
 function toParticipant(role: Participant["role"], contender: Contender, service?: string): Participant {
-  const participant = participantOf(role, toLockContender(contender), service);
+  const participant = participantOf(role, toLockContender(contender));
   return parseHolder(contender.value) ? participant : { ...participant, who: withService(contender.value, service) };
 }

@@ -34,7 +34,6 @@ export interface Participant {
   readonly who: string;
   readonly host?: string;
   readonly pid?: number;
-  readonly service?: string;
   /** When the participant created its key, by its own clock. ISO 8601. */
   readonly since?: string;
   /** Create revision of the key, which is the queue position and the fencing token of its first holder. */
@@ -63,10 +62,10 @@ export const withService = (who: string, service: string | undefined): string =>
   service === undefined ? who : `${who} [service ${service}]`;
 
 /** Formats a holder as `vm-1 (pid 4711, nightly) [service billing]`, or by its lease ID if it has no holder record. */
-export function describeHolder(info: HolderInfo | undefined, leaseId: bigint, service = info?.service): string {
-  if (info === undefined) return withService(`lease ${formatLeaseId(leaseId)}`, service);
+export function describeHolder(info: HolderInfo | undefined, leaseId: bigint): string {
+  if (info === undefined) return `lease ${formatLeaseId(leaseId)}`;
   const label = info.label === undefined ? "" : `, ${info.label}`;
-  return withService(`${info.host} (pid ${info.pid}${label})`, service);
+  return withService(`${info.host} (pid ${info.pid}${label})`, info.service);
 }
 
 interface Standing {
@@ -76,20 +75,14 @@ interface Standing {
   readonly info: HolderInfo | undefined;
 }
 
-/** `registered` is the service on the participant's lease. It applies if the holder record names none. */
-export function participantOf(role: Participant["role"], standing: Standing, registered?: string): Participant {
-  const { key, leaseId, token, info } = standing;
-  const service = info?.service ?? registered;
-  return {
-    role,
-    key,
-    who: describeHolder(info, leaseId, service),
-    ...(service === undefined ? {} : { service }),
-    ...(info === undefined ? {} : { host: info.host, pid: info.pid, since: info.requestedAt.toISOString() }),
-    token: Number(token),
-    leaseId: formatLeaseId(leaseId),
-  };
-}
+export const participantOf = (role: Participant["role"], { key, leaseId, token, info }: Standing): Participant => ({
+  role,
+  key,
+  who: describeHolder(info, leaseId),
+  ...(info === undefined ? {} : { host: info.host, pid: info.pid, since: info.requestedAt.toISOString() }),
+  token: Number(token),
+  leaseId: formatLeaseId(leaseId),
+});
 
 /** Returns the seconds since a remote timestamp, or `undefined` if it is missing or in the future. */
 export function secondsSince(since: string | undefined, nowMs: number): number | undefined {

@@ -27,7 +27,6 @@ import {
   textOf,
   withLease,
 } from "./explanation.ts";
-import { readServices } from "./holder-service.ts";
 import { isLockValue } from "./names.ts";
 import { type KeysBelow, readKeysBelow, readWaitQueue } from "./wait-queue.ts";
 
@@ -43,7 +42,7 @@ interface Queue {
 
 /** Returns `undefined` if no lock has used the name recently. */
 export async function explainLock(context: ExplainContext): Promise<Explanation | undefined> {
-  const { client, name, signal } = context;
+  const { name } = context;
   const prefix = `${name}/`;
   const below = await readKeysBelow(context, prefix);
   const { keys } = below;
@@ -64,12 +63,10 @@ export async function explainLock(context: ExplainContext): Promise<Explanation 
       { ...participantOf("past", { key, leaseId, token, info: holderOf(value) }), untilRevision: Number(revision) },
     ];
   });
-  const listed = [...queue.holders.slice(0, maxListed), ...queue.waiters.slice(0, maxListed)];
-  const services = await readServices(client, listed, signal);
-  const waiters = queue.waiters.map((waiter) => participantOf("waiting", waiter, services.get(waiter.leaseId)));
+  const waiters = queue.waiters.map((waiter) => participantOf("waiting", waiter));
   const holders = await Promise.all(
     queue.holders.map((holder, index) => {
-      const participant = participantOf("present", holder, services.get(holder.leaseId));
+      const participant = participantOf("present", holder);
       return index < maxListed ? withLease(participant, context) : participant;
     }),
   );

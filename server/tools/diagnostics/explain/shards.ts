@@ -7,11 +7,8 @@ import { formatLeaseId } from "../../../../sdk/internal.ts";
 import { groupBy } from "../../../lib/collections/group-by.ts";
 import { type Finding, finding } from "../finding.ts";
 import { describeHolder, type ExplainContext, type Explanation, maxListed, participantOf } from "./explanation.ts";
-import { readServices } from "./holder-service.ts";
 
 const maxFindingsPerCode = 20;
-/** Maximum number of leases that are searched for a registration. */
-const maxLookups = 100;
 /** A failure rewrites the owner key. The longest backoff is a minute, and a task that has run for another has recovered. */
 const recoveredAfterMs = 120_000;
 
@@ -19,9 +16,7 @@ const isFailing = ({ failures, value }: Entry, nowMs: number): boolean =>
   failures > 0 && nowMs - Number(parseHolder(value)?.requestedAt) < recoveredAfterMs;
 
 /** `owned` does not imply that the task is ready, which is not stored. */
-type ShardStatus = "unowned" | "owned" | "failing" | "stuck" | "leaving" | "removed";
-
-export function statusOf({ count, ids, members, owners }: ShardState, id: string, nowMs: number): ShardStatus {
+export function statusOf({ count, ids, members, owners }: ShardState, id: string, nowMs: number) {
   const owner = owners.get(id);
   if (owner === undefined) return "unowned";
   const member = owner.member === undefined ? undefined : members.get(owner.member);
@@ -31,26 +26,19 @@ export function statusOf({ count, ids, members, owners }: ShardState, id: string
   return isFailing(owner, nowMs) ? "failing" : "owned";
 }
 
-export const toHolder = ({ leaseId, value }: Entry) => ({ leaseId, info: parseHolder(value) });
-
 /** Returns `undefined` if the name has no keys. */
 export async function explainShards(context: ExplainContext): Promise<Explanation | undefined> {
   const { client, name, shard, signal, nowMs } = context;
   await using map = await watchShards(client, name, { signal, timeout: "10s" });
   const { count, ids, members, owners } = map.keys;
   if (count === undefined && members.size + owners.size === 0) return undefined;
-  // An owner that is leaving has no member key.
-  const holders = new Map([...members.values(), ...owners.values()].map((entry) => [entry.leaseId, entry]));
-  const services = await readServices(client, [...holders.values()].slice(0, maxLookups).map(toHolder), signal);
-  const describe = ({ value, leaseId, address }: Entry): string =>
-    describeHolder(parseHolder(value), leaseId, services.get(leaseId)) + (address === undefined ? "" : ` [${address}]`);
   const byMember = groupBy([...owners], ([, { member }]) => member);
   const unowned = [...ids].filter((id) => !owners.has(id));
   const unownedValues = { count: unowned.length, ids: listOf(unowned) };
   const summary = count === undefined ? "shards.noCount" : count === namedCount ? "shards.named" : "shards.fixed";
   const findings = [
     finding(count === undefined ? "warning" : "good", summary, { name, count: ids.size, members: members.size }),
-    ...(shard === undefined ? [] : [ownerFinding(map.keys, shard, describe)]),
+    ...(shard === undefined ? [] : [ownerFinding(map.keys, shard)]),
     ...(unowned.length > 0 && members.size > 0 ? [finding("warning", "shards.unowned", unownedValues)] : []),
     ...(unowned.length > 0 && members.size === 0 ? [finding("problem", "shards.noMember", unownedValues)] : []),
     ...bounded([...members], ([id, member]) =>
@@ -78,16 +66,12 @@ export async function explainShards(context: ExplainContext): Promise<Explanatio
     ),
   ];
   const parties = [...members].map(([id, { leaseId, createRevision: token, value }]) =>
-    participantOf(
-      "present",
-      { key: shardKey(name, "members", id), leaseId, token, info: parseHolder(value) },
-      services.get(leaseId),
-    ),
+    participantOf("present", { key: shardKey(name, "members", id), leaseId, token, info: parseHolder(value) }),
   );
   return { kind: "shards", name, isThere: true, findings, parties };
 }
 
-function ownerFinding({ ids, owners }: ShardState, id: string, describe: (owner: Entry) => string): Finding {
+function ownerFinding({ ids, owners }: ShardState, id: string): Finding {
   const owner = owners.get(id);
   if (owner === undefined) return finding("warning", ids.has(id) ? "shards.noOwner" : "shards.unknown", { id });
   return finding("note", "shards.owner", { id, who: describe(owner), token: Number(owner.modRevision) });
@@ -98,6 +82,9 @@ function bounded<T>(items: readonly T[], toFinding: (item: T) => Finding): reado
   const count = items.length - listed.length;
   return count === 0 ? listed : [...listed, finding("note", "shards.more", { count })];
 }
+
+const describe = ({ value, leaseId, address }: Entry): string =>
+  describeHolder(parseHolder(value), leaseId) + (address === undefined ? "" : ` [${address}]`);
 
 const listOf = (ids: readonly string[]): string =>
   ids.slice(0, maxListed).join(", ") + (ids.length > maxListed ? `, +${ids.length - maxListed}` : "");

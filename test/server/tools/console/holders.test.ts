@@ -33,7 +33,7 @@ interface Recipe {
   /** The type on the coordination pages, and on the leases page if it differs. */
   readonly kind: string;
   readonly use?: string;
-  /** The value has no service, so only a registration on the same lease can name it. */
+  /** The value has no service. */
   readonly isAnonymous?: boolean;
 }
 
@@ -98,6 +98,7 @@ const processes: Record<string, { name?: string; registers: string[]; isClone?: 
   clone: { name: "billing", registers: [], isClone: true },
   unnamed: { registers: [] },
   registeredByHand: { registers: ["billing"] },
+  sidecar: { name: "billing", registers: ["cart"] },
   twoServices: { registers: ["billing", "cart"] },
 };
 
@@ -124,7 +125,8 @@ testEachStore("shows the type and the service of every holder", async ({ endpoin
         (await viewer.kv.list({ prefix })).items.some(({ leaseId }) => leaseId === session.id),
       );
       const stored = isAnonymous ? undefined : service;
-      const shown = stored ?? (registers.length === 1 ? registers[0] : undefined);
+      // Only the candidate of an election has no way to store its service.
+      const shown = kind === "election" && registers.length === 1 ? registers[0] : stored;
       cases.push({ name, kind, use, stored, shown, lease: formatLeaseId(session.id) });
     }
     wrong.push(...(await findWrong(endpoint, viewer, cases)));

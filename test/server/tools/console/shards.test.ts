@@ -92,8 +92,8 @@ testEachStore("shows only the shards and services that the user may read", async
   await using client = await connect(endpoint);
   const { id: leaseId } = await client.lease.grant({ ttl: "10m" });
   await putCount(client, "1");
-  for (const key of [shardKey(name, "owners", "0"), `app/lock/${leaseId.toString(16)}`])
-    await client.kv.put(key, record({}), { leaseId });
+  await client.kv.put(shardKey(name, "owners", "0"), record({}), { leaseId });
+  await client.kv.put(`app/leader/${leaseId.toString(16)}`, "vm", { leaseId });
   await client.kv.put("services/chat/a:1", JSON.stringify({ Op: 0, Addr: "a:1", Metadata: null }), { leaseId });
   for (const user of ["root", "ann"]) {
     await client.auth.roles.add(user);
@@ -107,12 +107,13 @@ testEachStore("shows only the shards and services that the user may read", async
   const logIn = async (name: string) =>
     (await callApi(server, "/login", { body: { name, password: "secret" } })).cookie;
   const cookies = { root: await logIn("root"), ann: await logIn("ann") };
-  for (const path of [pathOf(), "/coordination/names/app%2Flock", "/explanations/lock/app%2Flock"]) {
+  for (const path of ["/coordination/names/app%2Fleader", "/explanations/election/app%2Fleader"]) {
     for (const [user, cookie] of Object.entries(cookies)) {
       const text = JSON.stringify((await callApi(server, path, { cookie })).body);
       assert.deepEqual([text.includes("vm"), text.includes("chat")], [true, user === "root"], `${user}: ${text}`);
     }
   }
+  assert.equal((await callApi(server, pathOf(), { cookie: cookies.ann })).status, 200);
   await root.auth.users.revokeRole("ann", "ann");
   assert.equal((await callApi(server, pathOf(), { cookie: cookies.ann })).status, 403);
 });
