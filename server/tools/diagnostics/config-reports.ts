@@ -7,22 +7,22 @@ import {
   configReportPrefix,
   readConfigReport,
 } from "../../../recipes/registry/records/config-report.ts";
-import { bytesCodec, type CallOptions, type Client, type KeyValue } from "../../../sdk/index.ts";
+import { truncateOutput } from "../../../recipes/registry/records/state-record.ts";
+import { bytesCodec, type CallOptions, type Client } from "../../../sdk/index.ts";
+import { groupBy } from "../../lib/collections/group-by.ts";
 import { mapConcurrently } from "../../lib/map-concurrently.ts";
 import { shellQuotePositional } from "../../lib/shell-quote.ts";
 import { type Finding, finding } from "./finding.ts";
 
 const maxScannedKeys = 20_000;
-const maxReports = 1000;
+const maxServices = 1000;
+const maxReportsPerService = 1000;
 const maxFindingsPerService = 5;
 const maxConcurrentRequests = 32;
 
 /** Checks one service. It needs read permission only on that service. */
-export async function checkServiceConfig(client: Client, service: string, options: CallOptions): Promise<Finding[]> {
-  const range = { prefix: configReportPrefix(client, service) };
-  const { items } = await client.kv.list(range, { ...options, codec: bytesCodec, limit: maxReports });
-  return findingsOf(client, items);
-}
+export const checkServiceConfig = (client: Client, service: string, options: CallOptions): Promise<Finding[]> =>
+  checkReports(client, configReportPrefix(client, service), options);
 
 /** Checks the services whose names start with `startsWith`. `otherKeys` are reports that the caller has found elsewhere. */
 export async function checkServiceConfigs(
@@ -32,31 +32,25 @@ export async function checkServiceConfigs(
 ): Promise<Finding[]> {
   const range = { prefix: client.servicePrefix + startsWith };
   const scanned = (await client.kv.keys(range, { ...options, limit: maxScannedKeys })).map(({ key }) => key);
-  const keys = [...new Set([...scanned, ...otherKeys])].filter((key) => key.includes(configReportInfix));
-  const reports = await mapConcurrently(keys.slice(0, maxReports), maxConcurrentRequests, (key) =>
-    client.kv.get(key, { ...options, codec: bytesCodec }),
+  const keys = [...scanned, ...otherKeys].filter((key) => key.includes(configReportInfix));
+  const prefixes = [...new Set(keys.map((key) => key.slice(0, key.indexOf(configReportInfix)) + configReportInfix))];
+  const findings = await mapConcurrently(prefixes.slice(0, maxServices), maxConcurrentRequests, (prefix) =>
+    checkReports(client, prefix, options),
   );
-  const isTruncated = scanned.length === maxScannedKeys || keys.length > maxReports;
-  return [...findingsOf(client, reports), ...(isTruncated ? [finding("note", "config.truncated", {})] : [])];
+  const isTruncated = scanned.length === maxScannedKeys || prefixes.length > maxServices;
+  return [...findings.flat(), ...(isTruncated ? [finding("note", "config.truncated", {})] : [])];
 }
 
-/** Instances of a service that report the same problem share a finding. */
-function findingsOf(client: Client, stored: readonly (KeyValue<Uint8Array> | undefined)[]): Finding[] {
-  const services = new Map<string, Map<string, { readonly problem: ConfigProblem; readonly count: number }>>();
-  for (const kv of stored) {
-    // Without a lease, no running instance stands behind the report.
-    const problem = kv !== undefined && kv.leaseId !== 0n ? readConfigReport(kv.value) : undefined;
-    if (kv === undefined || problem === undefined) continue;
-    const name = withoutPrefix(kv.key.slice(0, kv.key.indexOf(configReportInfix)), client.servicePrefix);
-    const [problems, id] = [services.get(name) ?? new Map(), JSON.stringify(problem)];
-    services.set(name, problems.set(id, { problem, count: (problems.get(id)?.count ?? 0) + 1 }));
-  }
-  return [...services].flatMap(([name, problems]) =>
-    [...problems.values()]
-      .sort((a, b) => b.count - a.count)
-      .slice(0, maxFindingsPerService)
-      .map(({ problem, count }) => toFinding(client, name, problem, count)),
-  );
+/** Reads the reports of one service. Instances that report the same problem share a finding. */
+async function checkReports(client: Client, prefix: string, options: CallOptions): Promise<Finding[]> {
+  const { items } = await client.kv.list({ prefix }, { ...options, codec: bytesCodec, limit: maxReportsPerService });
+  // Without a lease, no running instance stands behind the report.
+  const problems = items.flatMap(({ leaseId, value }) => (leaseId === 0n ? [] : (readConfigReport(value) ?? [])));
+  const name = truncateOutput(withoutPrefix(prefix.slice(0, -configReportInfix.length), client.servicePrefix));
+  return [...groupBy(problems, (problem) => JSON.stringify(problem)).values()]
+    .sort((a, b) => b.length - a.length)
+    .slice(0, maxFindingsPerService)
+    .map((same) => toFinding(client, name, same[0]!, same.length));
 }
 
 const withoutPrefix = (text: string, prefix: string): string =>
@@ -70,7 +64,8 @@ function toFinding({ namespace }: Client, name: string, { code, settings }: Conf
   };
   const listed = settings.map((setting, index) => (index === maxSettings - 1 ? "…" : describe(setting)));
   const values = { name, count, settings: listed.join(", ") };
-  const key = settings[0]?.key;
+  // The changes that made an unchanged setting invalid come last.
+  const key = settings.slice(0, maxSettings - 1).findLast((setting) => setting.key !== undefined)?.key;
   const hasHistory = code !== "unavailable" && key?.startsWith(namespace) && !/[*…]$/.test(key);
   const advice = hasHistory ? `quorate history ${shellQuotePositional(key!.slice(namespace.length))}` : undefined;
   return finding(code === "invalid" ? "problem" : "warning", `config.${code}`, values, advice);

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { once } from "node:events";
 import { join } from "node:path";
 import { test } from "node:test";
-import { clientOptionsFromEnv, connect } from "../../../sdk/index.ts";
+import { clientOptionsFromEnv, connect, op } from "../../../sdk/index.ts";
 import { callApi } from "../../server/tools/console/api-client.ts";
 import { startConsole } from "../../server/tools/console/console.ts";
 import { startMisconfigured } from "../../support/misconfigured-instance.ts";
@@ -33,7 +33,7 @@ for (const target of targets()) {
         run("doctor"),
         run("explain", "service", "gateway"),
         run("service", "show", "gateway"),
-        ...["/overview", "/config-problems", "/config-problems?service=gateway"].map(ask),
+        ...["/overview", "/config-problems", "/config-problems?prefix=gateway/.registry/"].map(ask),
       ]);
     const untilReports = (count: number) =>
       waitFor(
@@ -57,6 +57,29 @@ for (const target of targets()) {
       await client.kv.put(`services/gateway/.registry/config/${id}`, value, { leaseId });
     }
     for (const output of await askAll()) assert.doesNotMatch(output, /configuration/);
+
+    const forged = JSON.stringify([
+      "quorate.registry/1",
+      { code: "invalid", settings: [{ source: "\x1b[2J", path: "" }] },
+    ]);
+    const forge = (key: string) => op.put(key, forged, { leaseId });
+    for (let batch = 0; batch < 10; batch++) {
+      const steps = Array.from({ length: 100 }, (_, id) => forge(`services/big/.registry/config/${batch}-${id}`));
+      await client
+        .txn()
+        .then(...steps)
+        .commit();
+    }
+    await client
+      .txn()
+      .then(forge("services/gateway/.registry/config/0"), forge(`services/${"x".repeat(50_000)}/.registry/config/0`))
+      .commit();
+    for (const output of await askAll()) {
+      assert.ok(output.includes("Service gateway has rejected"), "another service hides the report");
+      assert.ok(!output.includes("\x1b"), "the output has a terminal escape");
+      assert.ok(!output.includes("x".repeat(1000)), "the name is not truncated");
+    }
+    await client.lease.revoke(leaseId);
 
     await using _nested = await startMisconfigured("cart", {
       ...connection,
@@ -89,6 +112,18 @@ for (const target of targets()) {
     assert.ok(stderr.includes(sentence("gateway", 1, "settings/gateway/price")), stderr);
 
     await using root = await connect({ endpoints: server.endpoint, credentials: { username: "root", password: "pw" } });
+    await root.auth.users.add("viewer", "pw");
+    await root.auth.roles.add("viewer");
+    await root.auth.roles.grantPermission("viewer", "read", { prefix: "services/gateway/" });
+    await root.auth.users.grantRole("viewer", "viewer");
+    {
+      await using web = await startConsole({ endpoints: server.endpoint });
+      const { cookie } = await callApi(web, "/login", { body: { name: "viewer", password: "pw" } });
+      const ask = async (path: string) => JSON.stringify((await callApi(web, path, { cookie })).body);
+      assert.doesNotMatch(await ask("/overview"), /config\.unread/);
+      assert.match(await ask("/config-problems?prefix=gateway/.registry/"), /config\.invalid/);
+    }
+
     const isReported = async () => (await root.kv.keys({ prefix: "services/gateway/.registry/" })).length > 0;
     await root.kv.put("settings/gateway/price", "2");
     await waitFor("the report is deleted", async () => !(await isReported()));

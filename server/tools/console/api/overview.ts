@@ -1,6 +1,7 @@
 // API route for the cluster overview. All users share one health monitor, which runs with one user's credentials, so
 // each user is authorized separately before seeing its data.
 import { type Client, QuorateError } from "../../../../sdk/index.ts";
+import { isDenied } from "../../../../sdk/internal.ts";
 import { bySeverity, checkServiceConfigs, type Finding, finding } from "../../diagnostics/index.ts";
 import { ApiError } from "../http/api-error.ts";
 import type { Route } from "../http/routes.ts";
@@ -32,9 +33,10 @@ const configChecks = new WeakMap<Client, { readonly atMs: number; readonly findi
 function checkConfigs(client: Client, nowMs: number): Promise<readonly Finding[]> {
   const last = configChecks.get(client);
   if (last !== undefined && nowMs - last.atMs < configCheckTtlMs) return last.findings;
-  const findings = checkServiceConfigs(client, {}, { timeout: readTimeoutMs }).catch((error: Error) => [
-    finding("note", "config.unread", { reason: error.message }),
-  ]);
+  const findings = checkServiceConfigs(client, {}, { timeout: readTimeoutMs }).catch((error: Error) =>
+    // A user who may read only some services finds their reports on their pages.
+    isDenied(error) ? [] : [finding("note", "config.unread", { reason: error.message })],
+  );
   configChecks.set(client, { atMs: nowMs, findings });
   return findings;
 }

@@ -8,7 +8,7 @@ import { formatLeaseId, isDenied } from "../../../../sdk/internal.ts";
 import type { Clock } from "../../../lib/clock.ts";
 import { fieldsOf } from "../../../lib/json-fields.ts";
 import { sleep } from "../../../lib/sleep.ts";
-import { checkServiceConfig, checkServiceConfigs } from "../../diagnostics/index.ts";
+import { checkServiceConfigs } from "../../diagnostics/index.ts";
 import { ApiError } from "../http/api-error.ts";
 import type { RequestContext, Route } from "../http/routes.ts";
 import { validate } from "../http/validate.ts";
@@ -87,10 +87,7 @@ export const serviceRoutes: readonly Route[] = [
     method: "GET",
     path: "/config-problems",
     async read({ client, signal, query, language }): Promise<Explanation> {
-      const service = query.get("service");
-      const findings = await (service === null
-        ? checkServiceConfigs(client, { startsWith: query.get("prefix") ?? "" }, { signal })
-        : checkServiceConfig(client, service, { signal }));
+      const findings = await checkServiceConfigs(client, { startsWith: query.get("prefix") ?? "" }, { signal });
       return { findings: translateAll(findings, language) };
     },
   },

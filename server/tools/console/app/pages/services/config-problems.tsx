@@ -8,10 +8,8 @@ import { Notice } from "../../ui/notice.tsx";
 const intervalMs = 5_000;
 
 /** The page reports a failure of its own stream, which needs the same cluster and the same permission. */
-export function ConfigProblems(
-  selector: { readonly service: string } | { readonly prefix: string },
-): JSX.Element | null {
-  const { value } = useLoaded<Explanation>(`/config-problems?${new URLSearchParams(selector)}`, { intervalMs });
+export function ConfigProblems({ prefix }: { readonly prefix: string }): JSX.Element | null {
+  const { value } = useLoaded<Explanation>(`/config-problems?${new URLSearchParams({ prefix })}`, { intervalMs });
   if (value === undefined || value.findings.length === 0) return null;
   return (
     <div class="findings">

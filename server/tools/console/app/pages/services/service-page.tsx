@@ -147,7 +147,7 @@ export function ServicePage({ name }: { readonly name: string }): JSX.Element {
       {update !== undefined && update.staleMs > unknownAgeMs && (
         <Notice level="warning">{t.stale(duration(update.staleMs + elapsedMs))}</Notice>
       )}
-      <ConfigProblems service={name} />
+      <ConfigProblems prefix={`${name}/.registry/`} />
       {update?.isCheckerMissing && (
         <Notice level="warning">
           {t.noChecker} <code>quorate registry serve --check-allow NETWORK:PORT</code>
