@@ -49,8 +49,8 @@ export const messagesZh = {
     "{who} 处理队列 {name} 的一个任务已用时 {workedSeconds}。如果处理函数已挂起，请重启该进程并设置 runTimeout。",
   "queue.waiting": "队列 {name} 的一个任务已等待 {waitedSeconds}。请检查消费者是否在运行，或增加消费者。",
   "queue.deadLetters": "队列 {name} 有 {count} 个死信。排除原因后，可用 quorate queue retry 将其重新入队。",
-  "workloads.truncated": "存储中的键太多，无法全部搜索，部分队列和定时任务可能未被检查。",
-  "workloads.unread": "未能检查所有队列、定时任务和服务：{reason}。",
+  "workloads.truncated": "存储中的键太多，无法全部搜索，部分队列、定时任务和分片可能未被检查。",
+  "workloads.unread": "未能检查所有队列、定时任务、分片和服务：{reason}。",
   "queue.due": "下一个未到期的任务将在 {dueSeconds}后到期。",
   "queue.deadLetter": "一个任务失败 {failures} 次后进入死信队列：{reason}",
 
@@ -68,6 +68,7 @@ export const messagesZh = {
   "shards.leaving": "{who} 已不是成员，但仍持有以下分片：{ids}。如果其关闭过程已挂起，请终止该进程。",
   "shards.stuck": "{who} 上以下分片的任务未响应中止信号：{ids}。在任务返回或进程终止之前，这些分片无法迁移。",
   "shards.failing": "分片 {id} 的任务已在 {who} 上重启，最近一次重启前连续失败 {failures} 次。请检查该进程的日志。",
+  "shards.unhealthy": "{name} 的 {total} 个分片中，有 {count} 个的任务近期失败或卡住。不接收分片的成员：{blocked}。",
   "shards.more": "另有 {count} 个未列出。",
 
   // --- services ---

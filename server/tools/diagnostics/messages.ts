@@ -54,8 +54,8 @@ export const texts = {
   "queue.deadLetters":
     "Queue {name} has {count} dead letters. Once their cause is fixed, quorate queue retry requeues them.",
   "workloads.truncated":
-    "The store has too many keys or leases to search all of them, so some queues or schedules may not have been checked.",
-  "workloads.unread": "Not all queues, schedules and services were checked: {reason}.",
+    "The store has too many keys or leases to search all of them, so some queues, schedules or shards may not have been checked.",
+  "workloads.unread": "Not all queues, schedules, shards and services were checked: {reason}.",
   "queue.due": "The next delayed item is due in {dueSeconds}.",
   "queue.deadLetter": "An item was moved to the dead letter queue after {failures} failures: {reason}",
 
@@ -78,6 +78,8 @@ export const texts = {
     "On {who}, the tasks of these shards ignore their signals: {ids}. The shards cannot move until the tasks return or the process stops.",
   "shards.failing":
     "The task of shard {id} was restarted on {who}. Consecutive failures before the last restart: {failures}. Check the log of that process.",
+  "shards.unhealthy":
+    "Shards of {name} whose tasks have recently failed or are stuck: {count} of {total}. Members that take no shards: {blocked}.",
   "shards.more": "{count} more are not listed.",
 
   // --- services ---

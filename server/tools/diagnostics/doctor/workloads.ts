@@ -1,4 +1,4 @@
-// Checks that the applications' queues and schedules make progress, and that their services accept their configuration.
+// Checks that the applications' queues, schedules and shards make progress, and that their services accept their configuration.
 // Unlike the other checks, these read keys.
 
 import { reasonOf } from "../../../../recipes/errors.ts";
@@ -9,6 +9,7 @@ import { type Finding, finding } from "../finding.ts";
 import { maxNames, NameScan } from "../name-scan.ts";
 import { checkQueueProgress } from "./queues.ts";
 import { checkSchedules } from "./schedules.ts";
+import { checkShards } from "./shards.ts";
 
 /** The time for all reads, as a multiple of the timeout of one request. */
 const maxTimeouts = 3;
@@ -33,12 +34,19 @@ export async function checkWorkloads(client: Client, options: ReportOptions): Pr
     findings.push(...checked.findings);
     isTruncated ||= !checked.isComplete;
   };
+  const shards = async (): Promise<void> => {
+    await scanned;
+    for (const name of [...scan.shardNames].slice(0, maxNames)) {
+      findings.push(...(await checkShards({ client, name, signal, nowMs: client.clock.wallMs() })));
+    }
+    isTruncated ||= scan.shardNames.size > maxNames;
+  };
   const configs = async (): Promise<void> => {
     // `queues` reports a failure of the scan. A role that may not read all keys may still read the registry.
     await Promise.allSettled([scanned]);
     findings.push(...(await checkServiceConfigs(client, { otherKeys: scan.configReports }, { signal })));
   };
-  const failure = (await Promise.allSettled([queues(), schedules(), configs()])).find(
+  const failure = (await Promise.allSettled([queues(), schedules(), shards(), configs()])).find(
     (outcome) => outcome.status === "rejected",
   );
   options.signal?.throwIfAborted();
