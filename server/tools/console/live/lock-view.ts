@@ -16,7 +16,7 @@ interface Observation {
   readonly firstMs: number;
   isHolder: boolean;
   /**
-   * When it was first seen holding the lock; `undefined` if it is waiting or already held the lock at the first scan.
+   * When it was first seen holding the lock; `undefined` if it is waiting, or if no scan shortly before showed it without the lock.
    */
   heldSinceMs: number | undefined;
 }
@@ -27,12 +27,15 @@ export interface SeenHolder {
 }
 
 interface Known {
+  readonly atMs: number;
   readonly observations: Map<string, Observation>;
   readonly earlier: SeenHolder[];
 }
 
 const maxEarlier = 20;
 const maxNames = 5_000;
+/** Scans run only while a page is open. After a longer gap, the time of an acquisition is unknown. */
+const maxScanGapMs = 10_000;
 
 export class LockView implements PooledView {
   readonly sinceMs: number;
@@ -44,7 +47,7 @@ export class LockView implements PooledView {
   readonly #clock: Clock;
   readonly #known = new Map<string, Known>();
   readonly #abort = new AbortController();
-  #hasSeenAll = false;
+  #seenAllAtMs = Number.NEGATIVE_INFINITY;
 
   /** @param user The client's user name; empty if auth is disabled. */
   constructor(client: Client, user: string, clock: Clock) {
@@ -84,7 +87,7 @@ export class LockView implements PooledView {
     const gone = scan.isTruncated ? [] : [...this.#known.keys()].filter((name) => !byName.has(name));
     for (const name of gone) this.#observe(name, []);
     for (const [name, locks] of byName) this.#observe(name, locks);
-    this.#hasSeenAll = !scan.isTruncated;
+    if (!scan.isTruncated) this.#seenAllAtMs = this.#clock.nowMs();
     return scan;
   }
 
@@ -101,12 +104,13 @@ export class LockView implements PooledView {
   #observe(name: string, locks: readonly LockState[]): void {
     const before = this.#known.get(name);
     const nowMs = this.#clock.nowMs();
+    const isRecent = nowMs - (before?.atMs ?? this.#seenAllAtMs) <= maxScanGapMs;
     const observations = new Map<string, Observation>();
     const add = (contender: Contender, isHolder: boolean): void => {
       const id = idOf(contender);
       const earlier = before?.observations.get(id);
       // A holder that the previous scan did not see as a holder acquired the lock in between.
-      const hasAcquired = isHolder && earlier?.isHolder !== true && (before !== undefined || this.#hasSeenAll);
+      const hasAcquired = isHolder && earlier?.isHolder !== true && isRecent;
       const heldSinceMs = hasAcquired ? nowMs : earlier?.heldSinceMs;
       observations.set(id, { contender, firstMs: earlier?.firstMs ?? nowMs, isHolder, heldSinceMs });
     };
@@ -119,7 +123,7 @@ export class LockView implements PooledView {
     const earlier = [...left.reverse(), ...(before?.earlier ?? [])].slice(0, maxEarlier);
     // Reinsert the name so that the map stays in LRU order.
     this.#known.delete(name);
-    if (observations.size + earlier.length > 0) this.#known.set(name, { observations, earlier });
+    if (observations.size + earlier.length > 0) this.#known.set(name, { atMs: nowMs, observations, earlier });
     if (this.#known.size > maxNames) this.#known.delete(this.#known.keys().next().value!);
   }
 }

@@ -5,7 +5,9 @@ import { test } from "node:test";
 import { Election, Mutex, Queue, ReadWriteLock, Semaphore, startShards } from "../../../../recipes/index.ts";
 import { classifyKey } from "../../../../recipes/internal.ts";
 import { type Client, connect } from "../../../../sdk/index.ts";
+import { startTestServer } from "../../../../server/testing/index.ts";
 import { scanName, scanPrefixes } from "../../../../server/tools/console/live/lock-scan.ts";
+import { LockView } from "../../../../server/tools/console/live/lock-view.ts";
 import { scanQueues } from "../../../../server/tools/console/live/queue-scan.ts";
 import type { ContenderInfo, Coordination, LockDetail } from "../../../../server/tools/console/shared/coordination.ts";
 import type { LeasePage } from "../../../../server/tools/console/shared/leases.ts";
@@ -13,6 +15,7 @@ import { parseQueueKey } from "../../../../server/tools/diagnostics/name-scan.ts
 import { lenientLiveness } from "../../../sdk/harness.ts";
 import { testEachStore } from "../../../support/each-store.ts";
 import { fill } from "../../../support/fill.ts";
+import { VirtualClock } from "../../../support/virtual-clock.ts";
 import { waitFor } from "../../../support/wait.ts";
 import { callApi } from "./api-client.ts";
 import { startConsole } from "./console.ts";
@@ -219,4 +222,22 @@ testEachStore("the holder and its lease are found among older data keys", async 
   assert.equal((await callApi<LeasePage>(server, `/leases?find=${key}`)).body.leases.length, 1);
   await fill(client, "orders/#", 18_000);
   assert.equal(await holder(), key);
+});
+
+test("the time of an acquisition is known only if the previous scan was recent", async (t) => {
+  await using server = await startTestServer();
+  await using client = await connect(server.endpoint);
+  const clock = new VirtualClock();
+  let nowMs = 0;
+  t.mock.method(clock, "nowMs", () => nowMs);
+  const view = new LockView(client, "", clock);
+  await view.all.get();
+  const heldSince: unknown[] = [];
+  for (const gapMs of [30_000, 2000, 30_000]) {
+    await using _held = await new Mutex(client, "lock").acquire();
+    nowMs += gapMs;
+    const [holder] = (await view.all.get()).locks[0]!.holders;
+    heldSince.push(view.observationOf("lock", holder!)?.heldSinceMs);
+  }
+  assert.deepEqual(heldSince, [undefined, 32_000, undefined]);
 });

@@ -13,6 +13,7 @@ import { Badge, Page, Section } from "../../ui/page.tsx";
 import { SearchField } from "../../ui/search-field.tsx";
 import { NameLink, TruncatedText } from "../../ui/truncated-text.tsx";
 import { toPrefix } from "../keys/urls.ts";
+import { ConfigProblems } from "../services/config-problems.tsx";
 import { ConfigPage } from "./config-page.tsx";
 import { Age } from "./parts.tsx";
 import { PublishDialog } from "./publish-dialog.tsx";
@@ -102,6 +103,7 @@ function Overview(): JSX.Element {
   );
   return (
     <Page title={t.title} actions={actions}>
+      <ConfigProblems prefix="" />
       <Section title={t.plain}>
         <p>{t.plainHint}</p>
         <p>
