@@ -277,6 +277,36 @@ simulate("a shard that fails slowly does not evict the tasks that have recovered
   assert.deepEqual([periodsOf(sim.warnings), member.ownerOf("0")?.isLocal], [[], true]);
 });
 
+for (const [size, shards] of [
+  [2, 1],
+  [3, 2],
+  [5, 3],
+] as const) {
+  simulate(`${shards} shards that fail everywhere do not keep moving among ${size} members`, async (sim) => {
+    let starts = 0;
+    for (let i = 0; i < size; i++) join(await sim.connect(), shards, (shard) => ++starts && failAfter(0)(shard));
+    await sleep(120_000);
+    starts = 0;
+    await sleep(120_000);
+    assert(starts <= 30 * shards, `${starts} starts`);
+  });
+}
+
+for (const runsForMs of [10_000, 120_000]) {
+  simulate(`a member does not stand aside when a shard moves that recovered ${runsForMs} ms ago`, async (sim) => {
+    let starts = 0;
+    const task: Task = (shard) => (++starts <= 4 ? failAfter(0)(shard) : serveShard(shard).then(() => sleep(1000)));
+    const member = join(await sim.connect(), 1, task);
+    await waitFor("the recovery", () => starts === 5);
+    await sleep(runsForMs);
+    while (member.running.length > 0) {
+      join(await sim.connect(), 1, serveShard);
+      await sleep(8000);
+    }
+    assert.deepEqual(periodsOf(sim.warnings), []);
+  });
+}
+
 simulate("a shard that is replaced by another moves no running task", async ({ connect }) => {
   let starts = 0;
   const members: Shards[] = [];

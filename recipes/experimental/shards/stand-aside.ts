@@ -35,6 +35,8 @@ export class StandAside {
   #untilMs = Number.NEGATIVE_INFINITY;
   /** Since when some shard has been failing, and no task has been healthy. */
   #failingSinceMs: number | undefined;
+  /** Losing its shards does not show that a member works, so it counts as failing until this time. */
+  #failingUntilMs = Number.NEGATIVE_INFINITY;
   /** The longest run of a failed task. It outlasts the shards during a period. */
   #slowestFailureMs = 0;
 
@@ -46,16 +48,16 @@ export class StandAside {
   update(share: readonly ShardHealth[], quota: number, hasSubstitute: boolean) {
     const { maxRebalanceDelayMs, nowMs, isDue } = this.#options;
     const failing = share.filter(({ failures }) => failures >= failureThreshold).length;
-    const isHealthy = (failing > 0 || !isDue(this.#untilMs)) && this.#hasHealthyTask(share);
-    if (isHealthy) this.#untilMs = Number.NEGATIVE_INFINITY;
+    const isHealthy = (failing > 0 || !isDue(this.#failingUntilMs)) && this.#hasHealthyTask(share);
+    if (isHealthy) this.#untilMs = this.#failingUntilMs = Number.NEGATIVE_INFINITY;
     this.#failingSinceMs = failing > 0 && !isHealthy ? (this.#failingSinceMs ?? nowMs()) : undefined;
     if (this.#failingSinceMs !== undefined && hasSubstitute && isDue(this.#untilMs)) {
       // Failing shards move first, so a part of the share proves little. But the rest may never come, or keep changing.
       const hasFailedAll = failing >= Math.max(share.length, quota);
       if (hasFailedAll || isDue(this.#failingSinceMs + maxRebalanceDelayMs + maxRestartDelayMs)) this.#beginPeriod();
     }
-    const isInPeriod = !isDue(this.#untilMs);
-    return { isAside: isInPeriod && hasSubstitute, isFailing: isInPeriod || this.#failingSinceMs !== undefined };
+    if (this.#failingSinceMs !== undefined) this.#failingUntilMs = Math.max(this.#untilMs, nowMs() + maxRestartDelayMs);
+    return { isAside: hasSubstitute && !isDue(this.#untilMs), isFailing: !isDue(this.#failingUntilMs) };
   }
 
   /** Called when a task has run for longer than the longest restart delay, so that the next period is the shortest again. */

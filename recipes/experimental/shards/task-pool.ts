@@ -164,18 +164,21 @@ export class TaskPool<State> {
     const run = new ShardRun<State>(session, this.#name, slot.id, slot.token);
     const startMs = clock.nowMs();
     slot.startMs = startMs;
-    onAbort(run.context.signal, () => (slot.startMs = undefined));
+    // The signal also aborts when the task ends by itself. Its callbacks may run on, which must not count.
+    onAbort(run.context.signal, () => {
+      const durationMs = clock.nowMs() - startMs;
+      // A task that has outlasted the longest delay was healthy, so its failure starts a new backoff.
+      const wasHealthy = durationMs > maxRestartDelayMs;
+      if (wasHealthy) this.#standAside.resetBackoff();
+      if (wasHealthy || run.context.signal.reason.reason !== "restarting") slot.failures = 0;
+      slot.slowestFailureMs = slot.failures === 0 ? 0 : Math.max(slot.slowestFailureMs, durationMs);
+      slot.startMs = undefined;
+    });
     slot.spentToken = slot.token;
     this.runs.set(slot.id, run);
     const hasFailed = await this.#options.execute(run);
     this.runs.delete(slot.id);
-    const durationMs = clock.nowMs() - startMs;
-    // A task that has outlasted the longest delay was healthy, so its failure starts a new backoff.
-    const wasHealthy = durationMs > maxRestartDelayMs;
-    if (wasHealthy) this.#standAside.resetBackoff();
-    if (wasHealthy || !hasFailed) slot.failures = 0;
-    slot.slowestFailureMs = slot.failures === 0 ? 0 : Math.max(slot.slowestFailureMs, durationMs);
-    if (hasFailed) slot.failures += 1;
+    slot.failures = hasFailed ? slot.failures + 1 : 0;
     const initialMs = this.#options.restartDelayMs;
     const backoff = { initialMs, maxMs: Math.max(initialMs, maxRestartDelayMs) };
     slot.restartAtMs = clock.nowMs() + backoffMs(backoff, Math.max(1, slot.failures), random);
