@@ -63,6 +63,8 @@ export function locateFailure(
     paths.map((path) => locateSetting(responsibleSlot(slots, path, context), path, context));
   const updated = slots.filter(({ state, inEffect }) => state !== inEffect);
   if (rejected.length === 0) return (unusable ? [unusable] : updated).map((slot) => locateSetting(slot, [], context));
+  // The validation has thrown, so the trees may be too deep to compare.
+  if (paths.length === 0) return rejected;
   // A setting that has not changed was made invalid by one that has.
   const placeOf = ({ source, key }: SettingLocation): string => JSON.stringify([source, key]);
   const changes = updated.flatMap((slot) => changedLeaves(slot).map((path) => locateSetting(slot, path, context)));

@@ -300,6 +300,15 @@ eachTarget((world) => {
       await client.kv.delete(key);
       await untilReported(client, name, undefined);
     }
+    const tooDeep = { binary: Uint8Array.of(255), deep: Buffer.from(`${'{"a":'.repeat(5000)}1${"}".repeat(5000)}`) };
+    const puts = Object.entries(tooDeep).map(([key, value]) => op.put(prefix + key, value, { codec: bytesCodec }));
+    await client
+      .txn()
+      .then(...puts)
+      .commit();
+    await untilReported(client, name, { code: "invalid", settings: [inPrefix("binary", "binary")] });
+    for (const key of Object.keys(tooDeep)) await client.kv.delete(prefix + key);
+    await untilReported(client, name, undefined);
     await client.kv.delete(`${prefix}price`);
     await untilReported(client, name, { code: "invalid", settings: [inPrefix("", "*")] });
     await client.kv.put(`${prefix}url`, "x");
