@@ -178,6 +178,9 @@ export const shards: Workload = (cluster) => {
         const owner = map.keys.owners.get("0")!.member;
         await app.eventually(() => assert(map.keys.owners.get("0")!.failures > 8, "a broken shard is not reported"));
         assert.equal(map.keys.owners.get("0")!.member, owner, "a shard that fails beside healthy ones moves");
+        // Every member has a healthy task. One that counts as failing would stand aside as soon as another joins.
+        const countsAsFailing = () => [...map.keys.members.values()].some((one) => one.isFailing || one.isBlocked);
+        await app.eventually(() => assert(!countsAsFailing(), "a member with a healthy task counts as failing"));
       }
       if (mistake === "shared address") {
         const isWarned = (): boolean => everyMember.some((member) => warnedOfAddress.has(member));
