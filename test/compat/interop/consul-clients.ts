@@ -21,10 +21,10 @@ export const flags = [
 export const connectAsRoot = (members: readonly ServerUnderTest[]): Promise<Client> =>
   connect({ endpoints: endpointsOf(members), credentials: { username: "root", password: "root" } });
 
-/** Gives the registry server a role that covers only the registry. It writes because it runs the health checker. */
 const reportRejection = (members: readonly ServerUnderTest[], service: string) =>
   startMisconfigured(service, { endpoints: endpointsOf(members), credentials: { username: "root", password: "root" } });
 
+/** Gives the registry server a role that covers only the registry. It writes because it runs the health checker. */
 export async function addRegistryUser({ auth }: Client): Promise<void> {
   await auth.roles.add("registry");
   await auth.roles.grantPermission("registry", "readwrite", { prefix: "services/" });

@@ -20,6 +20,8 @@ test("the overview and the service pages name a rejected setting, until it is co
   const notice = page.getByText("Correct settings/gateway/price.");
   await notice.waitFor();
   assert.equal(await page.getByText("The cluster is healthy.").count(), 0);
+  await page.goto(`${server.url}configs`);
+  await notice.waitFor();
   await page.goto(`${server.url}services`);
   await notice.waitFor();
   await expectAccessible(page);
