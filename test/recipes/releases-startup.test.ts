@@ -90,8 +90,12 @@ eachTarget((world) => {
     await using config = await loadConfig({ schema, sources: [clusterSource(client, { prefix })], logger: silent });
     const events: string[] = [];
     for (const event of ["change", "rejected", "recovered"] as const) config.on(event, () => events.push(event));
-    for (const value of ["x", "y", "1", "2"]) await client.kv.put(`${prefix}n`, value);
-    await waitFor("the last value", () => config.current.n === 2);
+    for (const [index, value] of ["x", "y", "1", "2"].entries()) {
+      await client.kv.put(`${prefix}n`, value);
+      // A configuration skips the states that are replaced before it handles them.
+      await waitFor(`the event for ${value}`, () => events.length > index);
+    }
+    assert.equal(config.current.n, 2);
     assert.deepEqual(events, ["rejected", "rejected", "recovered", "change"]);
   });
 
