@@ -9,8 +9,8 @@ import type { CallOptions } from "../../sdk/index.ts";
 import type { SimulatedClient } from "../support/simulation.ts";
 import { sleep } from "../support/wait.ts";
 
-// V8 does not count inlined calls, or the blocks of code that it has compiled before.
-setFlagsFromString("--no-turbo-inlining");
+// V8 does not count the calls of optimized functions, or the blocks of code that it has compiled before.
+setFlagsFromString("--no-turbofan");
 setFlagsFromString("--no-maglev");
 const inspector = new Inspector();
 inspector.connect();
