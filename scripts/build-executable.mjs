@@ -73,9 +73,11 @@ async function collectAssets(node) {
   const program = await bundleProgram(isExternal);
   for (const [name, script] of Object.entries(program.scripts)) assets[`bin/${name}`] = script;
   inputs.push(...program.files);
-  for (const path of readdirSync(join(root, "dist"), { recursive: true })) {
+  // Running tests create and remove directories elsewhere in dist/, so a listing of all of it can fail.
+  const list = (dir) => readdirSync(join(root, "dist", dir), { recursive: true }).map((name) => `${dir}/${name}`);
+  for (const path of ["server", "sdk", "recipes"].flatMap(list)) {
     if (/^server\/(tools\/console\/assets\/|git-sha\.txt$|.*\.binpb$)/.test(path)) assets[path] = read("dist", path);
-    if (!/^(server|sdk|recipes)\/.*-worker\.js$/.test(path)) continue;
+    if (!path.endsWith("-worker.js")) continue;
     const { scripts, files } = await bundle(`dist/${path}`, isExternal);
     assets[path] = scripts[basename(path)];
     inputs.push(...files);
