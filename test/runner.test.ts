@@ -99,8 +99,15 @@ test("the CI scripts run every suite completely", () => {
 
 test("npm test has the central tests of the main jobs", () => {
   const listed = `${read("test/slow-tests.txt")}\n${read("test/nightly-tests.txt")}`.split(/\r?\n/);
-  const recipes = ["registry", "resolver", "config", "session", "mutex", "election"].map((name) => `recipes/${name}`);
-  for (const name of [...recipes, "sdk/kv", "sdk/lease", "sdk/watch"]) {
+  const recipes = [
+    "registry/registry",
+    "registry/resolver/resolver",
+    "config/config",
+    "session/session",
+    "lock/mutex",
+    "election/election",
+  ];
+  for (const name of [...recipes.map((name) => `recipes/${name}`), "sdk/kv", "sdk/lease", "sdk/watch"]) {
     assert.notEqual(read(`test/${name}.test.ts`), "");
     assert(!listed.includes(`${name}.test.ts`), `${name} belongs in the default suite`);
   }

@@ -4,7 +4,7 @@ import { createServer, type RequestListener } from "node:http";
 import { connect as connectTcp } from "node:net";
 import { type FetchOptions, Registry, type ServiceRequestInit } from "../../../recipes/index.ts";
 import { type Client, QuorateError } from "../../../sdk/index.ts";
-import { listen } from "../../recipes/backends.ts";
+import { listen } from "../../recipes/registry/backends.ts";
 import { launchNode, type TestProcess } from "../../support/process.ts";
 import { sleep } from "../../support/wait.ts";
 

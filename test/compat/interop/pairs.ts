@@ -12,7 +12,7 @@ import {
   Registry,
 } from "../../../recipes/index.ts";
 import { type Client, connect } from "../../../sdk/index.ts";
-import { checkOtherResolver } from "../../recipes/health-support.ts";
+import { checkOtherResolver } from "../../recipes/registry/health-support.ts";
 import { launch, type TestProcess } from "../../support/process.ts";
 import type { ServerUnderTest } from "../../support/server-under-test.ts";
 import { waitFor } from "../../support/wait.ts";

@@ -10,7 +10,7 @@ import { stockApi } from "../../../recipes/examples/stock-api.ts";
 import { Registry } from "../../../recipes/index.ts";
 import type { RequestDiagnostics } from "../../../recipes/internal.ts";
 import { clientOptionsFromEnv, connect } from "../../../sdk/index.ts";
-import { readTimeoutMs, sendLoad, writeTimeoutMs } from "../../recipes/failover-load.ts";
+import { readTimeoutMs, sendLoad, writeTimeoutMs } from "../../recipes/registry/calls/failover-load.ts";
 import { testEachStore } from "../../support/each-store.ts";
 import { isLongRun, iterations } from "../../support/iterations.ts";
 import { launchNode, type TestProcess } from "../../support/process.ts";

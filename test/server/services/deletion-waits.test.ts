@@ -1,4 +1,4 @@
-// The limits of waiting reads. test/recipes/waiting-read.test.ts tests them through the SDK.
+// The limits of waiting reads. test/recipes/ownership/waiting-read.test.ts tests them through the SDK.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { WatchHub } from "../../../server/core/watch/watch-hub.ts";

@@ -295,7 +295,7 @@ export const rowsTestedElsewhere: readonly RpcPath[] = [
   "/quoratepb.Certificates/CertificateList",
   "/quoratepb.Certificates/CertificateRevoke",
   "/quoratepb.Certificates/RecoverySet",
-  // In test/recipes/lease-binding.test.ts.
+  // In test/recipes/session/lease-binding.test.ts.
   "/quoratepb.LeaseBinding/Bind",
   // In ../history.test.ts.
   "/quoratepb.History/RevisionAt",

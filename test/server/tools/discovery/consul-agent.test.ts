@@ -1,7 +1,7 @@
 // Registration, heartbeats and health through the Consul API.
 import assert from "node:assert/strict";
 import { Registry } from "../../../../recipes/index.ts";
-import { startHttpTarget } from "../../../recipes/health-support.ts";
+import { startHttpTarget } from "../../../recipes/registry/health-support.ts";
 import { testEachStore } from "../../../support/each-store.ts";
 import { waitFor } from "../../../support/wait.ts";
 import { type ConsulWorld, putFrom, startConsul } from "./consul-support.ts";

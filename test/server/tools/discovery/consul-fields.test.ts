@@ -1,7 +1,7 @@
 // The fields and query parameters of the Consul API that decide which instances get traffic.
 import assert from "node:assert/strict";
 import { Registry } from "../../../../recipes/index.ts";
-import { startHttpTarget } from "../../../recipes/health-support.ts";
+import { startHttpTarget } from "../../../recipes/registry/health-support.ts";
 import { testEachStore } from "../../../support/each-store.ts";
 import { waitFor } from "../../../support/wait.ts";
 import { readShapes, recordedShapes } from "./consul-shapes.ts";

@@ -2,7 +2,7 @@
 // the same in network namespaces.
 import assert from "node:assert/strict";
 import { Registry } from "../../../../recipes/index.ts";
-import { startHttpTarget } from "../../../recipes/health-support.ts";
+import { startHttpTarget } from "../../../recipes/registry/health-support.ts";
 import { type Store, testEachStore } from "../../../support/each-store.ts";
 import { waitFor } from "../../../support/wait.ts";
 import { type ConsulWorld, startConsul } from "./consul-support.ts";

@@ -1,0 +1,283 @@
+// Apart from choosing an instance, `fetch` by name behaves as the global fetch. Both make the same generated calls.
+import assert from "node:assert/strict";
+import { createHash, randomBytes } from "node:crypto";
+import type { RequestListener, ServerResponse } from "node:http";
+import { Readable } from "node:stream";
+import { buffer } from "node:stream/consumers";
+import { test } from "node:test";
+import { isDeepStrictEqual } from "node:util";
+import { setFlagsFromString } from "node:v8";
+import { runInNewContext } from "node:vm";
+import { brotliCompressSync, deflateSync, gzipSync } from "node:zlib";
+import { Registry } from "../../../../recipes/index.ts";
+import { sleep, waitFor } from "../../../support/wait.ts";
+import { eachTarget } from "../../support.ts";
+import { registerAll, startHttp } from "../backends.ts";
+
+setFlagsFromString("--expose-gc");
+const collectGarbage = runInNewContext("gc") as () => void;
+
+type Table<T> = Readonly<Record<string, T>>;
+/** One of the two functions, with the origin at which it reaches the server. */
+type Side = { readonly fetch: typeof fetch; readonly origin: string };
+type Case = readonly [name: string, run: (side: Side) => Promise<unknown>];
+
+const { entries, keys } = Object;
+const large = randomBytes(300_000);
+const zipped = gzipSync(large);
+/** More than is buffered for retries. */
+const parts = Array.from({ length: 3 }, () => Buffer.alloc(600_000, "x"));
+const digest = (bytes: Uint8Array | string): string => createHash("sha1").update(bytes).digest("hex");
+const encoded = (encoding: string, body: Buffer) => (response: ServerResponse) =>
+  response.setHeader("content-encoding", encoding).end(body);
+
+const finite: Table<(response: ServerResponse) => unknown> = {
+  empty: (response) => response.end(),
+  small: (response) => response.setHeader("set-cookie", ["a=1", "b=2"]).end("small"),
+  large: (response) => response.end(large),
+  chunked: (response) => response.write("first", () => response.end(large)),
+  noContent: (response) => response.writeHead(204).end(),
+  notModified: (response) => response.writeHead(304).end(),
+  noLocation: (response) => response.writeHead(302).end("nowhere"),
+  badGateway: (response) => response.writeHead(502, "Custom").end(large),
+  gzip: encoded("gzip", zipped),
+  deflate: encoded("deflate", deflateSync("deflate")),
+  brotli: encoded("br", brotliCompressSync("brotli")),
+  unknownEncoding: encoded("other", large),
+  reset: (response) => response.destroy(),
+};
+const endless: typeof finite = {
+  endlessSmall: (response) => response.write("part"),
+  endlessLarge: (response) => response.write(large),
+  endlessGzip: (response) => response.setHeader("content-encoding", "gzip").write(zipped.subarray(0, -100)),
+};
+
+const readers: Table<(response: Response) => Promise<unknown>> = {
+  read: async (response) => digest(new Uint8Array(await response.arrayBuffer())),
+  streamed: async ({ body }) => body && digest(await buffer(body)),
+  piped: async ({ body }) => body && digest(await buffer(body.pipeThrough(new TransformStream()))),
+  cloned: (response) => Promise.all([response.clone(), response].map(readers["read"]!)),
+  readTwice: (response) => response.text().then(() => response.text()),
+  ownBuffer: async ({ body }) => {
+    const reader = body?.getReader({ mode: "byob" });
+    for (let size = 0; ; ) {
+      const read = await reader?.read(new Uint8Array(10_000));
+      if (read?.done !== false) return size;
+      size += read.value.length;
+    }
+  },
+};
+const droppers: typeof readers = {
+  ignored: async () => undefined,
+  canceled: async ({ body }) => body?.cancel(),
+  readInPart: async ({ body }) => (await body?.getReader().read())?.done,
+  clonedAndIgnored: async (response) => response.clone().status,
+};
+
+function formOf(blob: Blob): FormData {
+  const form = new FormData();
+  form.append("file", blob, "a.txt");
+  return form;
+}
+const requestBodies: Table<() => NonNullable<RequestInit["body"]> | null> = {
+  none: () => null,
+  string: () => "ünï",
+  bytes: () => new Uint8Array(large),
+  parameters: () => new URLSearchParams({ a: "b c" }),
+  smallForm: () => formOf(new Blob(["content"])),
+  largeForm: () => formOf(new Blob(parts)),
+  largeBlob: () => new Blob(parts, { type: "text/x" }),
+  largeStream: () => Readable.from(parts),
+};
+const reasons: Table<unknown> = {
+  default: undefined,
+  timeout: new DOMException("late", "TimeoutError"),
+  error: new RangeError("enough"),
+};
+
+const describeError = (error: Error): string => (error instanceof TypeError ? "TypeError" : error.name);
+
+function describeResponse(response: Response, { origin }: Side): object {
+  const { status, statusText, ok, type, redirected, url, bodyUsed } = response;
+  const headers = [...response.headers].filter(([name]) => !["date", "connection", "keep-alive"].includes(name));
+  return { status, statusText, ok, type, redirected, url: url.replace(origin, ""), bodyUsed, headers };
+}
+
+eachTarget(
+  (world) => {
+    async function setUp() {
+      /** The responses that have not ended and whose sockets are open. */
+      const open = new Set<ServerResponse>();
+      const listener: RequestListener = async (request, response) => {
+        const { method, url, headers } = request;
+        const name = url!.slice(1);
+        open.add(response.once("close", () => open.delete(response)));
+        const body = (await buffer(request)).toString("latin1");
+        const [type, boundary = "no boundary"] = headers["content-type"]?.split(/ ?boundary=/) ?? [];
+        if (name === "echo") response.end(`${method} ${type} ${digest(body.replaceAll(boundary, ""))}`);
+        else if (/^\d+$/.test(name)) response.writeHead(Number(name), { location: "/echo" }).end("moved");
+        else if (name !== "silent") (finite[name] ?? endless[name]!)(response);
+      };
+      const [registry, namePrefix] = [new Registry(await world.connect()), world.prefix()];
+      const server = await startHttp(listener);
+      await registerAll(registry, `${namePrefix}billing`, server.address);
+      const global: Side = { fetch, origin: `http://${server.address}` };
+      const byName: Side = { fetch: registry.createFetch({ namePrefix }), origin: "http://billing" };
+      const compare = async (cases: Iterable<Case>): Promise<void> => {
+        const differences: string[] = [];
+        for (const [name, run] of cases) {
+          const results = [await run(global).catch(describeError), await run(byName).catch(describeError)];
+          if (!isDeepStrictEqual(results[0], results[1])) differences.push(`${name}: ${JSON.stringify(results)}`);
+        }
+        assert.equal(differences.length, 0, differences.join("\n"));
+      };
+      return { ...server, open, global, byName, compare };
+    }
+
+    test("each kind of response has the same result, however its body is used", async () => {
+      using context = await setUp();
+      const uses = entries({ ...readers, ...droppers });
+      await context.compare(
+        keys(finite).flatMap((path) =>
+          ["GET", "HEAD"].flatMap((method) =>
+            uses.map(
+              ([name, use]): Case => [
+                `${method} ${path} ${name}`,
+                async (side) => {
+                  const response = await side.fetch(`${side.origin}/${path}`, { method });
+                  return [
+                    describeResponse(response, side),
+                    await use(response).catch(describeError),
+                    response.bodyUsed,
+                  ];
+                },
+              ],
+            ),
+          ),
+        ),
+      );
+    });
+
+    test("each kind of request body has the same result, with each kind of redirect", async () => {
+      using context = await setUp();
+      const targets = [
+        ...["echo", "301", "302", "303", "307", "308"].map((path) => [path, "follow"] as const),
+        ["307", "manual"],
+        ["307", "error"],
+      ] as const;
+      // The global fetch rejects these, although the redirected GET has no body. By name, they succeed.
+      const isLenient = ([name]: Case): boolean => /^POST largeStream 30[12]/.test(name);
+      const cases = entries(requestBodies).flatMap(([name, create]) =>
+        ["POST", "PUT"].flatMap((method) =>
+          targets.map(
+            ([path, redirect]): Case => [
+              `${method} ${name} ${path} ${redirect}`,
+              async ({ fetch, origin }) => {
+                // The global fetch cannot resend these, so it gets them as a blob: findings/undici-redirect-resends-body.sh.
+                const body =
+                  /bytes|Form/.test(name) && fetch === globalThis.fetch
+                    ? await new Response(create()).blob()
+                    : create();
+                const response = await fetch(`${origin}/${path}`, { method, body, redirect, duplex: "half" });
+                return [response.status, response.redirected, await response.text()];
+              },
+            ],
+          ),
+        ),
+      );
+      await context.compare(cases.filter((each) => !isLenient(each)));
+    });
+
+    test("each kind of abort has the same result at each stage, and closes the socket", async () => {
+      using context = await setUp();
+      const { open } = context;
+      type Stage = (send: (path: string) => Promise<Response>, abort: () => void) => Promise<unknown>;
+      const stages: Table<Stage> = {
+        beforeCall: (send, abort) => {
+          abort();
+          return send("small");
+        },
+        beforeHeaders: (send, abort) =>
+          Promise.all([send("silent"), waitFor("it arrives", () => open.size > 0).then(abort)]),
+        whileReading: async (send, abort) => Promise.all([buffer((await send("endlessLarge")).body!), abort()]),
+        afterTruncation: async (send) => {
+          const response = await send("endlessSmall");
+          for (const each of open) each.destroy();
+          return response.text();
+        },
+        beforeReading: async (send, abort) => {
+          const response = await send("small");
+          await sleep(10);
+          abort();
+          // The error of the global fetch depends on the version of Node.js.
+          return (await Promise.allSettled([response.text()]))[0].status;
+        },
+      };
+      const requests: Request[] = [];
+      await context.compare(
+        entries(stages).flatMap(([stage, run]) =>
+          entries(reasons).flatMap(([name, reason]) =>
+            ["init", "Request"].map(
+              (form): Case => [
+                `${stage} ${name} ${form}`,
+                async ({ fetch, origin }) => {
+                  const controller = new AbortController();
+                  const send = (path: string): Promise<Response> => {
+                    const args = [`${origin}/${path}`, { signal: controller.signal }] as const;
+                    // The global fetch misses the abort of a `Request` that has been garbage collected.
+                    requests.unshift(new Request(...args));
+                    return form === "init" ? fetch(...args) : fetch(requests[0]!);
+                  };
+                  const result = await run(send, () => controller.abort(reason)).catch(describeError);
+                  await waitFor("the socket is closed", () => open.size === 0);
+                  return result;
+                },
+              ],
+            ),
+          ),
+        ),
+      );
+    });
+
+    for (const [name, drop] of entries(droppers)) {
+      test(`garbage collection frees the socket and the memory of a body that is ${name}`, async () => {
+        using context = await setUp();
+        const { signal } = new AbortController();
+        const bodies: WeakRef<object>[] = [];
+        const call = async ({ fetch, origin }: Side, path: string, init: RequestInit): Promise<void> => {
+          const response = await fetch(`${origin}/${path}`, init);
+          if (fetch !== globalThis.fetch) bodies.push(new WeakRef(response.body!));
+          await drop(response);
+        };
+        // The global fetch never frees a body that is locked.
+        for (const side of ["ignored", "canceled"].includes(name)
+          ? [context.global, context.byName]
+          : [context.byName]) {
+          for (const path of [...keys(endless), "small", "large", "gzip"]) {
+            for (const init of [{}, { signal }]) await call(side, path, init);
+          }
+          await waitFor(`the bodies of ${side.origin} are freed`, () => {
+            collectGarbage();
+            return context.open.size === 0 && bodies.every((body) => body.deref() === undefined);
+          });
+        }
+      });
+    }
+
+    test("garbage collection does not end a body that is being read, or that outlives its response", async () => {
+      using context = await setUp();
+      const send = () => context.byName.fetch("http://billing/endlessSmall");
+      const kept = await send().then(({ body }) => body!);
+      const uses = ["read", "streamed", "piped", "ownBuffer"];
+      const results: unknown[] = [];
+      for (const use of uses)
+        await send().then((response) => void readers[use]!(response).then((result) => results.push(result)));
+      for (let round = 0; round < 3; round++) await sleep(5).then(() => collectGarbage());
+      for (const response of context.open) response.end("s");
+      await waitFor("all are read", () => results.length === uses.length);
+      assert.deepEqual(new Set(results), new Set([digest("parts"), 5]));
+      assert.equal(String(await buffer(kept)), "parts");
+    });
+  },
+  { isAlone: true },
+);
