@@ -188,7 +188,7 @@ if (flags.browser) {
   const { findChromium } = await import("../dist/test/server/tools/console/pages/chromium.js");
   if (findChromium() === undefined) fail("failed to find Chromium; install it, or set QUORATE_CHROMIUM");
 }
-const files = selectTests().filter((file) => !flags.unary || file !== "sdk/pipeline.test.ts");
+const files = selectTests().filter((file) => !flags.unary || file !== "sdk/connection/pipeline.test.ts");
 const executable = flags.executable ? outputOf(process.execPath, ["scripts/build-executable.mjs"]) : undefined;
 for (const major of flags.node?.split(",") ?? [undefined]) {
   const node = major === undefined ? process.execPath : findNode(major);

@@ -107,7 +107,12 @@ test("npm test has the central tests of the main jobs", () => {
     "lock/mutex",
     "election/election",
   ];
-  for (const name of [...recipes.map((name) => `recipes/${name}`), "sdk/kv", "sdk/lease", "sdk/watch"]) {
+  for (const name of [
+    ...recipes.map((name) => `recipes/${name}`),
+    "sdk/keys/kv",
+    "sdk/lease/lease",
+    "sdk/watch/watch",
+  ]) {
     assert.notEqual(read(`test/${name}.test.ts`), "");
     assert(!listed.includes(`${name}.test.ts`), `${name} belongs in the default suite`);
   }

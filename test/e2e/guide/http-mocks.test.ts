@@ -6,7 +6,7 @@ import { pipeline } from "node:stream";
 import { before, describe, type TestContext, test } from "node:test";
 import { createServer } from "node:tls";
 import { startTestServer } from "../../../server/testing/index.ts";
-import { testCertificate, testKey } from "../../sdk/tls-fixture.ts";
+import { testCertificate, testKey } from "../../sdk/connection/tls-fixture.ts";
 import { freePorts } from "../../support/free-ports.ts";
 import { installPackages } from "../../support/npm-packages.ts";
 import { blockWith, createProject, requiresNode22, runProject } from "./js-examples.ts";
