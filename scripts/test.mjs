@@ -49,8 +49,8 @@ const concurrency = isHeavy ? 3 : flags.slow || flags.nightly || words.length > 
 
 /** These test what Windows does not have: signals, the code cache, and moving the directory of an open file. */
 const posixOnly = [
-  "e2e/cli/code-cache.test.ts",
-  "e2e/cli/log-output.test.ts",
+  "e2e/package/code-cache.test.ts",
+  "e2e/cli/serve/log-output.test.ts",
   "support/process.test.ts",
   "support/suspend.test.ts",
 ];

@@ -1,5 +1,5 @@
 // Intended differences from etcd 3.5 in the tutorial, with their reasons.
-import type { CommandResult } from "../etcdctl-rows.ts";
+import type { CommandResult } from "../commands/etcdctl-rows.ts";
 
 interface Difference {
   readonly step: RegExp;

@@ -6,7 +6,7 @@ import { splitWords } from "../../../../server/cli/client/txn-grammar.ts";
 import { freePorts } from "../../../support/free-ports.ts";
 import { quorateProgram, repositoryRoot } from "../../../support/paths.ts";
 import { launch, type TestProcess } from "../../../support/process.ts";
-import { type CommandResult, normalizeResult } from "../etcdctl-rows.ts";
+import { type CommandResult, normalizeResult } from "../commands/etcdctl-rows.ts";
 import {
   cleanEnvironment,
   longTimeouts,

@@ -6,7 +6,7 @@ import { test } from "node:test";
 import { isDeepStrictEqual } from "node:util";
 import { quorateProgram, repositoryRoot } from "../../../support/paths.ts";
 import { sleep } from "../../../support/wait.ts";
-import { type CommandResult, normalizeResult } from "../etcdctl-rows.ts";
+import { type CommandResult, normalizeResult } from "../commands/etcdctl-rows.ts";
 import { withoutDifferences } from "./differences.ts";
 import { readSteps, Session, type Step } from "./session.ts";
 

@@ -1,0 +1,73 @@
+// The templates of `quorate config render` and the variables of `quorate config exec`.
+import assert from "node:assert/strict";
+import { Readable } from "node:stream";
+import { test } from "node:test";
+import type { ConfigSource, StaticConfigSource } from "../../../../recipes/config/config-sources.ts";
+import { envSource } from "../../../../recipes/index.ts";
+import { LineReader } from "../../../../server/cli/client/line-reader.ts";
+import { toBytes } from "../../../../server/cli/client/raw-text.ts";
+import { toVariables } from "../../../../server/cli/config/environment.ts";
+import { parseTemplate } from "../../../../server/cli/config/template.ts";
+
+const values = {
+  url: 'a&b<"c">',
+  off: false,
+  zero: 0,
+  none: null,
+  servers: [{ host: "a" }, { host: "b" }],
+  ids: [1, 2],
+};
+
+test("templates insert values unescaped, or as JSON", () => {
+  for (const [template, expected] of [
+    ["{{url}} {{{url}}}", 'a&b<"c"> a&b<"c">'],
+    ["{{json url}} {{json none}}", '"a&b<\\"c\\">" null'],
+    ["{{off}} {{zero}} {{ids}} {{servers.0}}", 'false 0 [1,2] {"host":"a"}'],
+    ["{{#servers}}\n{{host}}:{{zero}}\n{{/servers}}\n", "a:0\nb:0\n"],
+    ["{{#off}}{{absent}}{{/off}}{{#none}}x{{/none}}", ""],
+    ["{{#absent}}{{.}}{{/absent}}{{^absent}}default{{/absent}}", "default"],
+  ] as const) {
+    assert.equal(parseTemplate(template)(values), expected);
+  }
+});
+
+test("templates accept quoted names", () => {
+  const template = parseTemplate('{{limits."a.b"}} {{#limits}}{{"a.b"}} {{json "c.d"}}{{/limits}}');
+  assert.equal(template({ limits: { "a.b": 1 }, "c.d": "x" }), '1 1 "x"');
+});
+
+test("the lines of stdin keep bytes that are not UTF-8, and characters that span chunks", async () => {
+  const line = Buffer.concat([Buffer.from("é"), Buffer.from([0xff])]);
+  const lines = new LineReader(Readable.from([line.subarray(0, 1), line.subarray(1), Buffer.from("\n")]));
+  assert.deepEqual(toBytes((await lines.next())!), line);
+});
+
+test("templates reject missing values, missing sections and partials", () => {
+  const template = parseTemplate("{{typo}}{{{none}}}{{#servers}}{{port}}{{/servers}}{{#list}}x{{/list}}{{url.part}}");
+  assert.throws(() => template(values), { message: "no value for typo, none, port, list, url.part" });
+  assert.throws(() => parseTemplate("{{#a}}{{>other}}{{/a}}"), /partials are not supported/);
+  assert.throws(() => parseTemplate("{{#a}}"), /Unclosed section/);
+});
+
+test("variables have the names and values that env() reads", async () => {
+  const tree = { http: { timeoutMs: 250, tls: false }, hosts: ["a", "b"], name: "x y" };
+  const variables = toVariables({ ...tree, none: null }, "APP_");
+  assert.deepEqual(variables, {
+    APP_HTTP__TIMEOUT_MS: "250",
+    APP_HTTP__TLS: "false",
+    APP_HOSTS: '["a","b"]',
+    APP_NAME: "x y",
+  });
+  const source = envSource({ prefix: "APP_", variables }) as ConfigSource & StaticConfigSource;
+  assert.deepEqual((await source.read()).tree, tree);
+  assert.deepEqual(toVariables({ "a=b-c": 1 }, ""), { A_B_C: "1" });
+});
+
+test("values that cannot be variables are rejected without being quoted", () => {
+  assert.throws(
+    () => toVariables({ maxIdle: 1, max_idle: 2 }, ""),
+    /maxIdle and max_idle both map to the variable MAX_IDLE/,
+  );
+  assert.throws(() => toVariables({ a: "secret\0" }, ""), /^Error: a contains a NUL character/);
+  assert.throws(() => toVariables({ a: "x".repeat(128 * 1024) }, ""), /^Error: a exceeds the size limit/);
+});
