@@ -12,7 +12,7 @@ import { repositoryRoot } from "../../support/paths.ts";
 import { launchNode } from "../../support/process.ts";
 import { tempDir } from "../../support/temp-dir.ts";
 import { waitFor } from "../../support/wait.ts";
-import { call } from "../registry/bytes-method.ts";
+import { call } from "./bytes-method.ts";
 import { eachTarget, isRefused } from "../support.ts";
 
 const urlOf = (path: string): string => JSON.stringify(pathToFileURL(join(repositoryRoot, path)));
@@ -101,7 +101,7 @@ eachTarget((world) => {
     await using app = start(
       t,
       `const grpc = require("@grpc/grpc-js");
-      const { call } = await import(${urlOf("dist/test/recipes/registry/bytes-method.js")});
+      const { call } = await import(${urlOf("dist/test/recipes/service/bytes-method.js")});
       const server = new grpc.Server();
       server.addService({ call }, { call: (_, reply) => (console.log("called"), told().then(() => reply(null, Buffer.from("done")))) });
       const port = await new Promise((resolve) => server.bindAsync("127.0.0.1:0", grpc.ServerCredentials.createInsecure(), (_, port) => resolve(port)));
