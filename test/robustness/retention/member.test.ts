@@ -1,5 +1,4 @@
-// No kind of operation leaves memory behind in a member, whether it is accepted or rejected. The diagnostics are the figures of
-// docs/operations/memory.md.
+// No kind of operation leaves memory behind in a member, whether it is accepted or rejected.
 import { test } from "node:test";
 import { requires } from "../../support/requirements.ts";
 import { tempDir } from "../../support/temp-dir.ts";
