@@ -22,7 +22,7 @@ const examples = "recipes/examples";
 const isPackaged = (path) =>
   /^(?:recipes\/examples|docs\/guide)(\/|$)/.test(path) ||
   /^(?:sdk|recipes)\/.*\.md$/.test(path) ||
-  ["CHANGELOG.md", "LICENSE"].includes(path);
+  ["CHANGELOG.md", "LICENSE", "docs/key-layout.md"].includes(path);
 
 function filesAt(path) {
   const isDir = statSync(join(root, path)).isDirectory();

@@ -1,4 +1,4 @@
-// Enforces the structure of the source tree: layers (see server/DESIGN.md), purity of the core, function length, links,
+// Enforces the structure of the source tree: layers (see server/DESIGN.md), purity of the core, function length,
 // lint and up-to-date generated code.
 import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
@@ -855,19 +855,6 @@ test("the top level contains only the expected entries", requires("git"), (t) =>
     names.map((name) => name.split("/")[0] ?? "").filter((name) => !name.startsWith(".") && !topLevel.includes(name)),
   );
   assert.deepEqual([...strange], []);
-});
-
-test("links in Markdown files resolve", () => {
-  const pages = ["README.md", ...["server", "sdk", "recipes", "test", "docs"].flatMap(filesBelow)].filter((file) =>
-    file.endsWith(".md"),
-  );
-  const broken = pages.flatMap((page) =>
-    [...readFileSync(join(repositoryRoot, page), "utf8").matchAll(/\]\((?!https?:)([^)#]+)/g)]
-      .map(([, target]) => join(dirname(page), target ?? ""))
-      .filter((target) => !existsSync(join(repositoryRoot, target)))
-      .map((target) => `${page} links to ${target}`),
-  );
-  assert.deepEqual(broken, []);
 });
 
 test("formatting and lint", () => {

@@ -45,9 +45,7 @@ const parts: { readonly [name: string]: (results: Results) => string } = {
   overview: (results) =>
     comparisonTable(results, rowsNamed("put", "get", "put-lone-3-warm", "list-paged", "delete-prefix", "failover")),
   sdk: sdkTable,
-  contention: () => contentionTable(contentionRows),
-  "contention-readme": () =>
-    contentionTable(contentionRows.filter(({ name }) => ["one-name", "zipf", "handoff"].includes(name))),
+  contention: contentionTable,
   "contention-setup": contentionSetup,
   fleet: fleetTable,
   crash: crashSentence,
@@ -119,8 +117,8 @@ function sdkTable(results: Results): string {
   return markdownTable(["Operations per second", ...contenders], lines);
 }
 
-function contentionTable(selected: typeof contentionRows): string {
-  const lines = linesOf(readResults(contentionPath), selected, contentionServers).map(({ cells }) => cells);
+function contentionTable(): string {
+  const lines = linesOf(readResults(contentionPath), contentionRows, contentionServers).map(({ cells }) => cells);
   return markdownTable(
     ["Workload", "Quorate, three members", "One Redis with fsync", "PostgreSQL advisory locks"],
     lines,
@@ -151,7 +149,8 @@ function readmeFigures(results: Results): string {
   return `${table}
 
 A member uses ${cpuRatioOf("fleet-update")} times etcd's CPU time when 5,000 instances update their registrations, and ${cpuRatioOf("fleet-register")} times when they connect.
-With [crash detection](docs/guide/sessions.md#crash-detection), a killed process loses its locks in ${crashSeconds} s.`;
+
+A killed process keeps its locks for 10 to 17 s. [Crash detection](docs/guide/sessions.md#crash-detection) is opt-in, and shortens that to ${crashSeconds} s.`;
 }
 
 function fleetTable(results: Results): string {

@@ -19,10 +19,10 @@ const target = "etcd:///services/billing";
 
 const requestProgress = "client.RequestProgress(context.Background())";
 
-/** Builds the resolver example of docs/guide/services.md. It takes its endpoint from `ENDPOINT`, and `request` replaces its request. */
+/** Builds the resolver example of docs/guide/grpc.md. It takes its endpoint from `ENDPOINT`, and `request` replaces its request. */
 export function buildResolverExample(name: string, request = requestProgress): string {
   const directory = cacheFolder(`go-resolver-${name}`);
-  const code = blockWith(requestProgress, "services.md")
+  const code = blockWith(requestProgress, "grpc.md")
     .replace(requestProgress, request)
     .replace('"127.0.0.1:2379"', 'os.Getenv("ENDPOINT")')
     .replace('"log"', '"log"\n"os"');

@@ -15,8 +15,8 @@ interface Database {
   query(sql: string, values?: unknown[]): Promise<{ rows: { balance: number }[] }>;
 }
 
-const column = blockWith("locks.md", "ADD COLUMN fence");
-const program = blockWith("locks.md", "function deposit");
+const column = blockWith("fencing.md", "ADD COLUMN fence");
+const program = blockWith("fencing.md", "function deposit");
 const deposit = /^async function deposit.*?^}/ms.exec(program)![0];
 const statementsPerHolder = deposit.split("db.query(").length - 1;
 /** The first token in a new cluster, and in one that was restored ten years after 2020. */

@@ -10,7 +10,7 @@ import { isLongRun } from "../../support/iterations.ts";
 import { repositoryRoot } from "../../support/paths.ts";
 import { type ServerUnderTest, targets } from "../../support/server-under-test.ts";
 import { type Compiled, compile } from "./compile.ts";
-import { authPage, frontPage, guideFolder, guidePages, linksOf, sourceName, sourceOf } from "./pages.ts";
+import { authPage, frontPage, guideFolder, guidePages, linksOf, sourceName, sourceOf, tutorialPage } from "./pages.ts";
 import { runPage } from "./run-page.ts";
 
 /** Whether an entry of `files` in package.json (a file, directory or glob) includes `path`. */
@@ -53,7 +53,7 @@ describe("guide examples", { concurrency: 4 }, () => {
   test("compile", () => assert.equal(compiled?.errors, ""));
 
   for (const { name, start } of servers) {
-    for (const page of pages) {
+    for (const page of pages.filter(({ path }) => path !== tutorialPage().path)) {
       test(`${page.path} runs as documented on ${name}`, async () => {
         await using server = await start();
         const dir = mkdtempSync(join(scratch, "page-"));
@@ -64,15 +64,14 @@ describe("guide examples", { concurrency: 4 }, () => {
   }
 });
 
-test("links point to published files, and the index links to every page", () => {
+test("links point to published files, and the index and its two lists link to every page", () => {
   const { files } = JSON.parse(readFileSync(join(repositoryRoot, "package.json"), "utf8")) as { files: string[] };
   const isShipped = (path: string): boolean => path === "README.md" || files.some((shipped) => covers(shipped, path));
   const links = guide.flatMap((page) => linksOf(page).map((target) => ({ from: page.path, target })));
   const broken = links.filter(({ target }) => !existsSync(join(repositoryRoot, target)) || !isShipped(target));
   assert.deepEqual(broken, []);
-  const index = guide.find(({ path }) => path === `${guideFolder}/README.md`);
-  assert(index !== undefined);
-  const linked = new Set([index.path, ...linksOf(index)]);
+  const lists = guide.filter(({ path }) => /\/(README|more|experimental)\.md$/.test(path));
+  const linked = new Set([`${guideFolder}/README.md`, ...lists.flatMap(linksOf)]);
   const unlinked = guide.map(({ path }) => path).filter((path) => !linked.has(path));
   assert.deepEqual(unlinked, []);
 });

@@ -43,6 +43,9 @@ export const guidePages = (): readonly Page[] =>
 /** The one operations page whose commands run against a single member. */
 export const authPage = (): Page => readPage("docs/operations/auth.md");
 
+/** Its steps depend on each other and on the README, so tutorial.ts runs them. */
+export const tutorialPage = (): Page => readPage(`${guideFolder}/tutorial.md`);
+
 export const frontPage = (): Page => readPage("README.md");
 
 /** Returns the targets of a page's relative links, as paths from the repository root. */

@@ -13,7 +13,7 @@ import { sleep, waitFor } from "../../support/wait.ts";
 import { blockWith, createProject } from "./js-examples.ts";
 
 const packages = [pgPackage, "zod@4.6.7"];
-const example = blockWith("configuration.md", "new pg.Pool");
+const example = blockWith("configuration-sources.md", "new pg.Pool");
 /** Twice the size of a pool, so that some queries always wait for a connection. */
 const workers = 20;
 

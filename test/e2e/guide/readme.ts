@@ -1,5 +1,6 @@
-// `npm run tool -- readme`: follows the README with its own commands, from `npm start` to Ctrl-C in the first program.
-// It installs packages, and needs the default ports. Run it on an idle machine; see the limit of tsx in docs/limits.md.
+// `npm run tool -- readme`: follows the README with its own commands, from `npm start` to Ctrl-C in the first program,
+// and then the tutorial. It installs packages, and needs the default ports. Run it on an idle machine;
+// see the limit of tsx in docs/limits.md.
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { writeFileSync } from "node:fs";
@@ -11,28 +12,17 @@ import { Registry } from "../../../recipes/index.ts";
 import { connect } from "../../../sdk/index.ts";
 import { isRefused } from "../../recipes/support.ts";
 import { repositoryRoot } from "../../support/paths.ts";
-import { launch, mustRun } from "../../support/process.ts";
 import { tempDir } from "../../support/temp-dir.ts";
 import { waitFor } from "../../support/wait.ts";
 import { frontPage } from "./pages.ts";
+import { blockContaining, codeBlocksOf, runIn, startIn, timeoutMs } from "./shell.ts";
+import { followTutorial } from "./tutorial.ts";
 
 const { text: readme } = frontPage();
-const blocks = [...readme.matchAll(/^```\w+\n(.*?)^```$/gms)].map(([, code]) => code!);
-const blockWith = (part: string): string => blocks.find((code) => code.includes(part)) ?? assert.fail(part);
-/** A user's terminal has neither the variables of `npm run`, which name this project, nor those of another cluster. */
-const env = Object.fromEntries(
-  Object.entries(process.env).filter(
-    ([name]) => !/^(npm_(package|lifecycle|config_(local_)?prefix)|QUORATE|ETCD)/.test(name),
-  ),
-);
-const timeoutMs = 300_000;
+const blockWith = (part: string): string => blockContaining(codeBlocksOf(frontPage()), part);
 
 test("the README's first program runs, reloads its greeting, and shuts down gracefully on Ctrl-C", async (t) => {
   const project = tempDir(t);
-  const runIn = (cwd: string, commands: string) => mustRun("bash", ["-ec", commands], { cwd, env, timeoutMs });
-  // As in a terminal, a command has its own process group, and Ctrl-C signals all of it.
-  const startIn = (cwd: string, command: string, variables = {}) =>
-    launch("bash", ["-c", command], { cwd, env: { ...env, ...variables }, detached: true, stopSignal: "SIGINT" });
 
   assert(await isRefused(2379), "failed to start the README's server: port 2379 is in use");
   // The clone's own `default.quorate` may hold a developer's data.
@@ -66,4 +56,6 @@ test("the README's first program runs, reloads its greeting, and shuts down grac
   await client.close();
   server.signal("SIGINT");
   await server.closed;
+
+  await t.test("the tutorial continues in the same project", (t) => followTutorial(t, project));
 });

@@ -1,4 +1,5 @@
-// Runs the servers of docs/guide/shards.md through a rolling deploy and a kill, under continuous load, and in node:cluster.
+// Runs the servers of docs/guide/shards.md and shards-in-depth.md through a rolling deploy and a kill, under continuous
+// load, and in node:cluster.
 import assert from "node:assert/strict";
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -53,7 +54,7 @@ async function waitForProgress(chatters: readonly Chatter[]): Promise<void> {
 test("the chat server stores every message once through a rolling deploy and a kill", async (t) => {
   const sources = { "server.ts": "new WebSocketServer(", "client.ts": "new WebSocket(" };
   using compiled = compile(
-    new Map(Object.entries(sources).map(([file, part]) => [file, blockWith("shards.md", part)])),
+    new Map(Object.entries(sources).map(([file, part]) => [file, blockWith("shards-in-depth.md", part)])),
   );
   assert.equal(compiled.errors, "");
   await using store = await quorateTarget().start();

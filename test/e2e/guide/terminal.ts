@@ -7,9 +7,9 @@ const stopTimeoutMs = 30_000;
 const etcdWarning = /^.*failed to enable revokeOnDisconnect;.* the endpoint is etcd .*\n(\(Use `node --trace-.*\n)?/gm;
 
 /** Converts expected output to a regular expression. `…` matches any text within a line. */
-function patternOf(text: string): RegExp {
+export function patternOf(text: string, flags = ""): RegExp {
   const parts = text.trimEnd().split("…");
-  return new RegExp(`^\\s*${parts.map((part) => part.replace(/[\\^$.*+?()[\]{}|]/g, "\\$&")).join(".*")}[^\\S\\n]*\\n`);
+  return new RegExp(`^\\s*${parts.map((part) => part.replace(/[\\^$.*+?()[\]{}|]/g, "\\$&")).join(".*")}[^\\S\\n]*\\n`, flags);
 }
 
 export class Terminal {

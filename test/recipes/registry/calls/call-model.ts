@@ -1,4 +1,4 @@
-// A model of the rules in docs/guide/calling-services.md, for sequential calls with the strategy `inOrder` and ejections that
+// A model of the rules of a call in recipes/DESIGN.md, for sequential calls with the strategy `inOrder` and ejections that
 // never end. It knows nothing of protocols, paths, bodies, signals or `Retry-After`.
 
 /**
