@@ -46,7 +46,9 @@ test("the docs stay within their word limits", () => {
   const counts: readonly (readonly [name: string, words: number, max: number])[] = [
     ["the README", wordsIn(read("README.md")), 850],
     ["the tutorial", wordsIn(read("docs/guide/tutorial.md")), 2000],
-    ...mainJobs.map((job) => [`the prose of ${job}.md`, wordsIn(withoutCode(read(`docs/guide/${job}.md`))), 1000] as const),
+    ...mainJobs.map(
+      (job) => [`the prose of ${job}.md`, wordsIn(withoutCode(read(`docs/guide/${job}.md`))), 1000] as const,
+    ),
     ["the guide", totalOf("docs/guide"), 36_000],
     ["the operations pages", totalOf("docs/operations"), 25_000],
   ];

@@ -9,7 +9,10 @@ const etcdWarning = /^.*failed to enable revokeOnDisconnect;.* the endpoint is e
 /** Converts expected output to a regular expression. `…` matches any text within a line. */
 export function patternOf(text: string, flags = ""): RegExp {
   const parts = text.trimEnd().split("…");
-  return new RegExp(`^\\s*${parts.map((part) => part.replace(/[\\^$.*+?()[\]{}|]/g, "\\$&")).join(".*")}[^\\S\\n]*\\n`, flags);
+  return new RegExp(
+    `^\\s*${parts.map((part) => part.replace(/[\\^$.*+?()[\]{}|]/g, "\\$&")).join(".*")}[^\\S\\n]*\\n`,
+    flags,
+  );
 }
 
 export class Terminal {

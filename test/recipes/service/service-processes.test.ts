@@ -12,8 +12,8 @@ import { repositoryRoot } from "../../support/paths.ts";
 import { launchNode } from "../../support/process.ts";
 import { tempDir } from "../../support/temp-dir.ts";
 import { waitFor } from "../../support/wait.ts";
-import { call } from "./bytes-method.ts";
 import { eachTarget, isRefused } from "../support.ts";
+import { call } from "./bytes-method.ts";
 
 const urlOf = (path: string): string => JSON.stringify(pathToFileURL(join(repositoryRoot, path)));
 
