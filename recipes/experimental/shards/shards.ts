@@ -138,7 +138,8 @@ export class Shards<State = void> extends ShardMap {
       warn: this.#warn,
     });
     // A shutdown leaves the view open until the client closes, because requests in flight may still call other owners.
-    const job = { label: `shards ${name}`, stop: () => this.#leave().then(() => true) };
+    const hasCallers = settings.address !== undefined;
+    const job = { label: `shards ${name}`, hasCallers, stop: () => this.#leave().then(() => true) };
     client.work.jobs.add(job);
     const joining = { action: `join ${name}`, warn: this.#warn, signal: this.#leaving.signal };
     this.#left = new BackgroundTask(client, { ...joining, shouldRetry: this.#onError }).run(() => this.#join());

@@ -270,6 +270,28 @@ eachTarget((world) => {
     }
   }
 
+  for (const isNamed of [true, false]) {
+    test(`${isNamed ? "a registered" : "an unregistered"} owner of shards keeps listening while callers notice their move`, async () => {
+      const drainDelay = 300;
+      const quorate = await service({ name: isNamed ? `${world.prefix()}web` : undefined, drainDelay });
+      const server = createServer().listen(0, "127.0.0.1");
+      await quorate.serve(server);
+      const options = { shards: 1, address: `127.0.0.1:${(server.address() as AddressInfo).port}` };
+      let stoppedMs = Number.NaN;
+      const shards = startShards(quorate.client, `${world.prefix()}shards`, options, async (shard) => {
+        await shard.serveUntilAborted();
+        stoppedMs = performance.now();
+      });
+      await waitFor("the task runs", () => shards.runLocal("0", () => undefined));
+      // An application may close its own server as soon as the drain has ended.
+      await quorate.drain();
+      // A busy machine can only lengthen this time. A timer can fire a millisecond early.
+      assert(performance.now() - stoppedMs >= drainDelay - 1);
+      assert(server.listening);
+      await quorate.close();
+    });
+  }
+
   test("a standby does not lead once the service is stopping", async () => {
     const name = `${world.prefix()}election`;
     const leader = await new Election(await world.connect(), name).campaign("old");
