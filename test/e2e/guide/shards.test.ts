@@ -147,7 +147,7 @@ for (const exclusive of [true, false]) {
     const edit = (source: string): string =>
       source
         .replace("exclusive: true", `exclusive: ${exclusive}`)
-        .replace('name: "orders",', 'name: "orders", session: { ttl: "5s" },');
+        .replace('name: "tenants",', 'name: "tenants", session: { ttl: "5s" },');
     const { dir, launch, tenants } = await setUpTenants(t, edit);
     const setup = JSON.stringify({ exec: join(dir, "orders.js") });
     writeFileSync(
