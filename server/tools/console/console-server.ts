@@ -3,7 +3,7 @@
 import { once } from "node:events";
 import { createServer, type Server } from "node:http";
 import type { AddressInfo } from "node:net";
-import { getRequestListener, type HttpBindings } from "@hono/node-server";
+import { getRequestListener, type Http2Bindings, type HttpBindings } from "@hono/node-server";
 import { Hono } from "hono";
 import { secureHeaders } from "hono/secure-headers";
 import type { Client } from "../../../sdk/index.ts";
@@ -11,8 +11,10 @@ import type { TlsSource } from "../../../sdk/internal.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { sidecarHostsFlag } from "../../lib/foreign-requests.ts";
 import type { Logger } from "../../lib/logger.ts";
+import { nextTurn } from "../../lib/sleep.ts";
 import { bindHostOf } from "../../lib/system/system-dual-stack.ts";
 import { createHttpsServer, type KeyPairSource } from "../../lib/system/system-https.ts";
+import { PipeliningLimit } from "../../lib/system/system-pipelining.ts";
 import { Authenticator, type Identity } from "./auth.ts";
 import { HealthMonitor } from "./health/health-monitor.ts";
 import { ConsoleApi } from "./http/api.ts";
@@ -79,7 +81,7 @@ export class ConsoleServer {
   readonly #health: HealthMonitor;
   readonly #api: ConsoleApi;
 
-  private constructor(server: Server, assets: Assets, options: ConsoleOptions) {
+  private constructor(server: Server, pipelining: PipeliningLimit, assets: Assets, options: ConsoleOptions) {
     const { host, tls, clock, logger, sessionIdleTimeoutMs = defaultSessionIdleTimeoutMs } = options;
     const { port } = server.address() as AddressInfo;
     this.url = `${tls === undefined ? "http" : "https"}://${host.includes(":") ? `[${host}]` : host}:${port}${basePath}/`;
@@ -105,17 +107,25 @@ export class ConsoleServer {
       logger: logger.child("console/api"),
     });
     const app = createApp(options.hostNames, assets, this.#api);
+    const respond = async (request: Request, env: HttpBindings | Http2Bindings): Promise<Response> => {
+      const { socket } = env.incoming;
+      const response = await app.fetch(request, env);
+      if (pipelining.mustYield(socket)) await nextTurn(clock);
+      return response;
+    };
     // By default the adapter replaces the global Request and Response, which would affect an embedding process.
-    server.on("request", getRequestListener(app.fetch, { overrideGlobalObjects: false }));
+    server.on("request", getRequestListener(respond, { overrideGlobalObjects: false }));
   }
 
   static async start(options: ConsoleOptions): Promise<ConsoleServer> {
     const { host, port, tls } = options;
     const assets = new Assets(options.assetsDir);
-    const server = tls === undefined ? createServer({ maxHeaderSize }) : createHttpsServer(tls, { maxHeaderSize });
+    const pipelining = new PipeliningLimit(options.clock);
+    const settings = { maxHeaderSize, IncomingMessage: pipelining.IncomingMessage };
+    const server = tls === undefined ? createServer(settings) : createHttpsServer(tls, settings);
     server.maxConnections = maxConnections;
     await once(server.listen(port, await bindHostOf(host)), "listening");
-    return new ConsoleServer(server, assets, options);
+    return new ConsoleServer(server, pipelining, assets, options);
   }
 
   /** Stops listening, aborts in-flight requests and waits up to `timeoutMs` for them to finish. */

@@ -1,12 +1,12 @@
 // Serves an HttpHandler over HTTP/1.1 using node:http. Sockets come from ConnectionMux. Because the node:http server
 // never listens, it does not enforce its connection timeouts, so this adapter implements them.
 
-import { createServer, IncomingMessage, type Server, type ServerResponse } from "node:http";
-import type { Socket } from "node:net";
+import { createServer, type IncomingMessage, type Server, type ServerResponse } from "node:http";
 import type { Duplex } from "node:stream";
 import { assert } from "../../lib/assert.ts";
 import type { Clock, Timer } from "../../lib/clock.ts";
 import { nextTurn, sleep } from "../../lib/sleep.ts";
+import { PipeliningLimit } from "../../lib/system/system-pipelining.ts";
 import type { ConnectionInfo } from "../call-context.ts";
 import { CallAborted } from "../grpc/grpc-status.ts";
 import { streamOverheadBytes, type TransportLimits } from "../limits.ts";
@@ -33,8 +33,6 @@ const keepAliveTimeoutMs = 120_000;
 const sweepIntervalMs = 1_000;
 /** Time for the client to read a response that precedes the end of its request. The same as in Go's net/http. */
 const lingerMs = 500;
-/** Node.js parses and starts all the requests that have arrived on a connection without yielding, even thousands. */
-const maxRequestsPerTurn = 16;
 const timeoutResponse = "HTTP/1.1 408 Request Timeout\r\nconnection: close\r\ncontent-length: 0\r\n\r\n";
 
 interface Exchange {
@@ -58,13 +56,12 @@ interface Connection {
   idleTimeoutMs: number;
   /** Whether the last response has been sent and the connection is about to close. */
   isLingering: boolean;
-  /** The number of requests that were parsed in this turn of the event loop. */
-  turnRequests: number;
 }
 
 export class Http1Adapter {
   readonly #options: Http1AdapterOptions;
   readonly #server: Server;
+  readonly #pipelining: PipeliningLimit;
   readonly #connections = new Map<Duplex, Connection>();
   #timer: Timer | undefined;
   #isDraining = false;
@@ -73,15 +70,9 @@ export class Http1Adapter {
     this.#options = options;
     const { limits } = options;
     const serverOptions = { maxHeaderSize: limits.maxHeaderListBytes, keepAliveTimeout: keepAliveTimeoutMs };
-    const count = (socket: Socket): void => this.#countRequest(socket);
-    // Unlike the request listener, this also sees the requests that Node.js rejects itself.
-    class CountedMessage extends IncomingMessage {
-      constructor(socket: Socket) {
-        super(socket);
-        count(socket);
-      }
-    }
-    this.#server = createServer({ ...serverOptions, IncomingMessage: CountedMessage }, (message, response) => {
+    this.#pipelining = new PipeliningLimit(options.clock);
+    const { IncomingMessage } = this.#pipelining;
+    this.#server = createServer({ ...serverOptions, IncomingMessage }, (message, response) => {
       this.#serve(message, response).catch((error: unknown) => {
         options.onError(error, message.url ?? "");
         response.destroy();
@@ -99,7 +90,6 @@ export class Http1Adapter {
       idleSinceMs: clock.nowMs(),
       idleTimeoutMs: limits.incompleteFrameTimeoutMs,
       isLingering: false,
-      turnRequests: 0,
     });
     socket.once("close", () => {
       this.#connections.delete(socket);
@@ -134,21 +124,6 @@ export class Http1Adapter {
     for (const socket of [...this.#connections.keys()]) socket.destroy();
   }
 
-  /** Closes a connection that pipelines so many requests that it would stall the event loop. */
-  #countRequest(socket: Socket & { parser?: { onIncoming: () => number } }): void {
-    const connection = this.#connections.get(socket);
-    if (connection === undefined) return;
-    if (connection.turnRequests++ === 0) {
-      void nextTurn(this.#options.clock).then(() => {
-        connection.turnRequests = 0;
-      });
-    }
-    if (connection.turnRequests <= maxRequestsPerTurn) return;
-    // Closing the socket does not stop the parser, and no documented method does. For llhttp, 2 means that no HTTP follows.
-    if (socket.parser) socket.parser.onIncoming = () => 2;
-    socket.destroy();
-  }
-
   async #serve(message: IncomingMessage, response: ServerResponse): Promise<void> {
     const { handler, onError, clock } = this.#options;
     // Node.js sets `message.socket` to null if the handler stops reading the body.
@@ -177,9 +152,8 @@ export class Http1Adapter {
       else if (this.#isDraining && connection.exchanges.size === 0) socket.end();
     });
     const result = await respond(handler, toRequest(exchange, socket, connection.info), onError);
-    // Node.js delivers the last body chunk before it marks the message as complete. A busy turn can poll a socket many times,
-    // so a second response waits too: a client that does not pipeline must not reach `maxRequestsPerTurn`.
-    if (!message.complete || connection.turnRequests > 1) await nextTurn(clock);
+    // Node.js delivers the last body chunk before it marks the message as complete.
+    if (!message.complete || this.#pipelining.mustYield(socket)) await nextTurn(clock);
     try {
       if (response.destroyed || response.headersSent) await discardResponse(result);
       else await this.#send(connection, exchange, result);

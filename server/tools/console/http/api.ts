@@ -183,6 +183,8 @@ export class ConsoleApi {
     const { signal } = c.var.controller;
     const { outgoing } = c.env;
     const destroy = (): void => void outgoing.destroy();
+    // Node.js emits no `close` on a pipelined response that waits for the socket, so its stream might never end.
+    if (outgoing.socket === null) throw new ApiError("INVALID", "failed to start a stream: its request is pipelined");
     return stream(c, async (out) => {
       signal.addEventListener("abort", destroy);
       try {

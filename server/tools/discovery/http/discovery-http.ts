@@ -15,8 +15,10 @@ import {
 } from "../../../lib/foreign-requests.ts";
 import type { Logger } from "../../../lib/logger.ts";
 import { createRandom } from "../../../lib/random.ts";
+import { nextTurn } from "../../../lib/sleep.ts";
 import { bindHostOf, unmapped } from "../../../lib/system/system-dual-stack.ts";
 import { createHttpsServer, type KeyPairSource } from "../../../lib/system/system-https.ts";
+import { PipeliningLimit } from "../../../lib/system/system-pipelining.ts";
 import { type LocalHost, singleHost } from "../local-host.ts";
 import type { RegistryView } from "../registry-view.ts";
 import { BlockingQueries } from "./blocking-queries.ts";
@@ -76,6 +78,7 @@ export class DiscoveryHttp {
   readonly #clock: Clock;
   readonly #logger: Logger;
   readonly #allowedSites: AllowedSites;
+  readonly #pipelining: PipeliningLimit;
   #isClosing = false;
   /** One abort signal per connection, shared by its pipelined requests. It aborts when the connection closes. */
   readonly #connections = new WeakMap<Socket, AbortSignal>();
@@ -87,6 +90,7 @@ export class DiscoveryHttp {
     this.#metrics = metrics;
     this.#clock = clock;
     this.#allowedSites = options.allowedSites ?? noOtherSites;
+    this.#pipelining = new PipeliningLimit(clock);
     const recent = new ResponseCache(view);
     this.#consul = new ConsulApi({
       view,
@@ -107,6 +111,7 @@ export class DiscoveryHttp {
       ...pageRoutes({ view, isSuperseded, isLastResort, recent, metrics, url }),
     ];
     const settings = {
+      IncomingMessage: this.#pipelining.IncomingMessage,
       maxHeaderSize: maxHeaderBytes,
       headersTimeout: headersTimeoutMs,
       requestTimeout: requestTimeoutMs,
@@ -171,6 +176,7 @@ export class DiscoveryHttp {
       .counter("quorate_registry_http_requests_total", { endpoint, code: String(result?.status ?? "aborted") })
       .add(1);
     if (result === undefined) return void request.socket.destroy();
+    if (this.#pipelining.mustYield(request.socket)) await nextTurn(this.#clock);
     if (signal.aborted) return;
     const { status, type, headers, body } = result;
     // A load balancer can move a client to a current server only when the client opens a new connection.

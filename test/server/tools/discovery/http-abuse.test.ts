@@ -50,7 +50,7 @@ test("blocking queries end when the client disconnects, including pipelined ones
   const { discovery } = world;
   const { index } = await discovery.get("/v1/health/service/web");
   const single = Array.from({ length: 100 }, () => send(discovery, question(index)));
-  const packed = Array.from({ length: 3 }, () => send(discovery, question(index).repeat(100)));
+  const packed = Array.from({ length: 30 }, () => send(discovery, question(index).repeat(10)));
   await waitFor("all wait", async () => (await heldCount(discovery)) === 400);
   for (const [at, { socket }] of [...single, ...packed].entries()) {
     if (at % 2 === 0) socket.end();

@@ -1,0 +1,49 @@
+// The console and the registry server use node:http directly. Pipelined requests must not stall them or fill their memory.
+import assert from "node:assert/strict";
+import { subscribe, unsubscribe } from "node:diagnostics_channel";
+import { connect as connectSocket, type Socket } from "node:net";
+import { type TestContext, test } from "node:test";
+import { connect } from "../../../sdk/index.ts";
+import { startTestServer } from "../../../server/testing/index.ts";
+import { waitFor } from "../../support/wait.ts";
+import { startConsole } from "./console/console.ts";
+import { startDiscovery } from "./discovery/http-support.ts";
+
+function send(t: TestContext, url: string, text: string): Socket {
+  const socket = connectSocket(Number(new URL(url).port), "127.0.0.1").on("error", () => undefined);
+  t.after(() => socket.destroy());
+  socket.resume().write(text);
+  return socket;
+}
+
+for (const name of ["console", "registry server"]) {
+  test(`a flood of pipelined requests closes its connection to the ${name}, and most are never parsed`, async (t) => {
+    await using member = await startTestServer();
+    await using client = await connect(member.endpoint);
+    await using server = await (name === "console"
+      ? startConsole({ endpoints: member.endpoint })
+      : startDiscovery(client));
+    let parsed = 0;
+    const count = (): void => void parsed++;
+    subscribe("http.server.request.start", count);
+    t.after(() => unsubscribe("http.server.request.start", count));
+    const socket = send(t, server.url, "GET / HTTP/1.1\r\nHost: localhost\r\n\r\n".repeat(1000));
+    await waitFor("the connection is closed, or all are parsed", () => socket.destroyed || parsed === 1000);
+    assert(parsed > 0 && parsed < 100, `${parsed} requests were parsed`);
+    assert.equal((await fetch(server.url)).status, 200);
+  });
+}
+
+test("pipelined streams of the console leave no watcher behind", async (t) => {
+  await using member = await startTestServer();
+  await using server = await startConsole({ endpoints: member.endpoint });
+  const hasWatchers = async (count: number): Promise<boolean> =>
+    (await (await fetch(`${member.endpoint}/metrics`)).text()).includes(
+      `\netcd_debugging_mvcc_watcher_total ${count}\n`,
+    );
+  const request = "GET /ui/api/keys/changes HTTP/1.1\r\nHost: localhost\r\nquorate-console: page\r\n\r\n";
+  const socket = send(t, server.url, request.repeat(10));
+  await waitFor("the first stream is watching", async () => socket.bytesRead > 0 && !(await hasWatchers(0)));
+  socket.destroy();
+  await waitFor("no watcher is left", () => hasWatchers(0));
+});
