@@ -252,8 +252,11 @@ export class SendQuota implements ClientSendQuota {
     if (own.isUnderPressure) congested = own;
     else if (isShareShort) congested = share;
     else if (isPoolShort) congested = pool;
-    congested?.onPressureRelieved(stream.endDelay);
-    return congested !== undefined;
+    if (congested === undefined) return false;
+    // All waiting streams wake at once. With their turns, they would pass this check before any is charged.
+    stream.hasTurn = false;
+    congested.onPressureRelieved(stream.endDelay);
+    return true;
   }
 
   /** Returns whether `budget` holds more than its guaranteed share of a pool that other clients need. */

@@ -23,7 +23,7 @@ function fanOut() {
     fanOutAllowance(() => state.unwrittenBytes),
   );
   const limits = completeLimits({});
-  const connect = () => new SendQuota(limits, createPools(limits).sendQuota, pacer);
+  const connect = (pools = createPools(limits).sendQuota) => new SendQuota(limits, pools, pacer);
   const served: number[] = [];
   for (let i = 0; i < 1000; i++)
     if (!connect().mustWait(new PacedStream(() => served.push(i)), event(200, true))) served.push(i);
@@ -70,4 +70,26 @@ test("a stream with a backlog does not use up the turn of another stream on its 
     for (const send of woken.splice(0)) send();
   }
   assert.equal(streams[1]!.sent, 1);
+});
+
+// An HTTP stream is charged only some microtasks after it was admitted.
+test("streams that have waited for memory take turns again", () => {
+  const { connect, iterate } = fanOut();
+  const pools = createPools(completeLimits({})).sendQuota;
+  let admitted = 0;
+  for (let i = 0; i < 100; i++) {
+    const quota = connect(pools);
+    const send = (): void => {
+      if (!quota.mustWait(paced, { bytes: 2_000_000, isCopied: true, isFanOut: true })) admitted++;
+    };
+    const paced = new PacedStream(send);
+    send();
+  }
+  const stalled = connect(pools).charge(pools.large.maxBytes);
+  for (let i = 0; i < 1000; i++) iterate(0);
+  assert.equal(admitted, 0);
+  stalled.release();
+  assert(admitted <= 1, `${admitted} streams were admitted at once`);
+  for (let i = 0; i < 1000; i++) iterate(0);
+  assert.equal(admitted, 100);
 });
