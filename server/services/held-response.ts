@@ -17,6 +17,19 @@ export interface HeldResponseOptions {
 
 const sampleMs = 1000;
 
+/**
+ * Yields the text of a stream's event, and charges it and its bytes in the transport until the next is taken. JSON escapes
+ * can make it six times as long as the watch response that is charged for it.
+ */
+export function* chargeText(text: string, sendQuota: ClientSendQuota | undefined): Generator<string, void> {
+  const charge = sendQuota?.charge(2 * text.length);
+  try {
+    yield text;
+  } finally {
+    charge?.release();
+  }
+}
+
 export class HeldResponse<Content> {
   readonly #sizeBytes: number;
   readonly #clock: Clock;

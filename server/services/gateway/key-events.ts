@@ -10,6 +10,7 @@ import type { Clock } from "../../lib/clock.ts";
 import { sleep } from "../../lib/sleep.ts";
 import { discardBody, type HttpHandler, type HttpRequest, textResponse } from "../../transport/http/http-handler.ts";
 import { type BasicAuth, challenge, isUnknownCaller } from "../basic-auth.ts";
+import { chargeText } from "../held-response.ts";
 import type { HttpCallers } from "../http-callers.ts";
 import { filler, type LocalCaller, type LocalCalls } from "../local-calls.ts";
 import { LocalStore } from "../local-store.ts";
@@ -129,7 +130,7 @@ async function* streamKeys(
   for await (const { header, kvs } of new LocalStore(calls).rangeInParts({ key, rangeEnd }, caller)) {
     revision = header?.revision ?? revision;
     count += kvs.length;
-    if (kvs.length > 0) yield keysText(kvs);
+    if (kvs.length > 0) yield* chargeText(keysText(kvs), caller.sendQuota);
   }
   // Send the first ID only now, so that a client that disconnects earlier receives all keys again.
   yield idText(revision) + noticeText("synced", { revision: Number(revision), count });
@@ -152,7 +153,7 @@ async function* streamChanges(
       if (canceled && compactRevision > 0n) return compactRevision;
       if (canceled) throw new ServerError(Status.PERMISSION_DENIED, cancelReason);
       if (bytes === filler) yield "";
-      else if (events.length > 0) yield changesText(events);
+      else if (events.length > 0) yield* chargeText(changesText(events), caller.sendQuota);
       // Send an SSE comment, which flushes the headers and tells the client that the watch is established.
       else if (created) yield ": following\n\n";
       else yield `: alive\n${idText(header?.revision ?? 0n)}\n`;

@@ -20,7 +20,7 @@ import type { HttpHandler, HttpRequest, HttpResponse } from "../../transport/htt
 import { plainText } from "../../transport/http/http-handler.ts";
 import { type BasicAuth, challenge } from "../basic-auth.ts";
 import { isOverLimit } from "../grpc/errors.ts";
-import { HeldResponse, type HeldResponseOptions } from "../held-response.ts";
+import { chargeText, HeldResponse, type HeldResponseOptions } from "../held-response.ts";
 import type { HttpCallers } from "../http-callers.ts";
 import type { LocalCaller, LocalCalls } from "../local-calls.ts";
 import { LocalStore, operation } from "../local-store.ts";
@@ -131,7 +131,7 @@ class KeysHandler {
     const fromRevision = waitIndex === 0n ? header.revision + 1n : waitIndex;
     await this.#assertNotCompacted(path, fromRevision, header.revision, caller);
     const events = eventsOf(store, { path, ranges, fromRevision }, { ...caller, heldCopies }, this.#options.clock);
-    return { status: 200, headers: this.#headersAt(header), body: this.#bodyOf(events, isStream) };
+    return { status: 200, headers: this.#headersAt(header), body: this.#bodyOf(events, isStream, caller) };
   }
 
   /**
@@ -164,12 +164,16 @@ class KeysHandler {
     }
   }
 
-  async *#bodyOf(events: AsyncIterable<NodeEvent | undefined>, isStream: boolean): AsyncGenerator<string> {
+  async *#bodyOf(
+    events: AsyncIterable<NodeEvent | undefined>,
+    isStream: boolean,
+    { sendQuota }: LocalCaller,
+  ): AsyncGenerator<string> {
     this.#waits++;
     let sentEvents = 0;
     try {
       for await (const event of events) {
-        yield event === undefined ? "" : toJson(event);
+        yield* chargeText(event === undefined ? "" : toJson(event), sendQuota);
         if (event === undefined) continue;
         if (!isStream) return;
         if (++sentEvents % eventsPerTurn === 0) await nextTurn(this.#options.clock);
