@@ -121,8 +121,10 @@ async function* toLines(
   try {
     for (let response = first.pop()!; response.done !== true; response = await responses.next()) {
       isWithinLine = true;
-      yield* response.value === filler ? [] : toLine(response.value, encoding);
+      yield* response.value === filler ? [] : await toLine(response.value, encoding);
       isWithinLine = false;
+      // Once V8 has optimized this generator, it keeps earlier values of its variables while it waits.
+      response.value = filler;
     }
   } catch (error) {
     // No error can follow half a message, so the transport must abort the response.
@@ -153,6 +155,8 @@ interface JsonResponseOptions extends HeldResponseOptions {
   readonly type: string;
 }
 
+const [head, tail] = ['{"result":', "}\n"];
+
 /** Encodes a unary response as the HTTP body. */
 function toBody(message: Uint8Array, options: JsonResponseOptions): string | AsyncIterable<string> {
   const writer = new JsonWriter(options.type, message);
@@ -163,29 +167,29 @@ function toBody(message: Uint8Array, options: JsonResponseOptions): string | Asy
 /**
  * Encodes one message of a stream as a line of JSON in one HTTP chunk, because clients such as etcd3gw parse each chunk.
  * A chunk starts with its size, so a large message is encoded twice, and its JSON is never held as a whole.
+ * This is not a generator, because that would keep the message after it has ended.
  */
-async function* toLine(message: Uint8Array, options: JsonResponseOptions): AsyncGenerator<string | ChunkStart, void> {
-  const [head, tail] = ['{"result":', "}\n"];
+async function toLine(message: Uint8Array, options: JsonResponseOptions) {
   const writer = new JsonWriter(options.type, message);
   const json = writer.next();
-  if (writer.isDone) {
-    yield head + json + tail;
-    return;
-  }
+  if (writer.isDone) return [head + json + tail];
   // Measuring does not wait for the client, so it must not count as a slow read of a held response.
   const charge = options.sendQuota?.charge(message.length);
   let sizeBytes = Buffer.byteLength(head + json + tail);
-  let held: HeldResponse<JsonWriter>;
   try {
     while (!writer.isDone) {
       await nextTurn(options.clock);
       options.signal.throwIfAborted();
       sizeBytes += Buffer.byteLength(writer.next());
     }
-    held = new HeldResponse(new JsonWriter(options.type, message), message.length, options);
+    const held = new HeldResponse(new JsonWriter(options.type, message), message.length, options);
+    return inOneChunk(sizeBytes, held, options);
   } finally {
     charge?.release();
   }
+}
+
+async function* inOneChunk(sizeBytes: number, held: HeldResponse<JsonWriter>, options: JsonResponseOptions) {
   yield new ChunkStart(sizeBytes);
   yield* inChunks(head, held, options);
   yield tail;

@@ -7,6 +7,9 @@ import { type Field, type Message, messageOf } from "./message-shapes.ts";
 /** A chunk is returned as soon as it reaches this length. */
 const minChunkLength = 64 * 1024;
 
+/** Longer values are encoded in parts. A multiple of three, so that only the last part has padding. */
+const maxPartBytes = (minChunkLength / 4) * 3;
+
 interface Frame {
   readonly message: Message;
   /** End offset of the enclosing message. */
@@ -20,6 +23,8 @@ interface Frame {
 export class JsonWriter {
   readonly #reader: WireReader;
   readonly #frames: Frame[] = [];
+  /** The rest of a value that is partly written. */
+  #rest: Buffer | undefined;
 
   constructor(type: string, bytes: Uint8Array) {
     this.#reader = new WireReader(bytes);
@@ -35,6 +40,10 @@ export class JsonWriter {
     const reader = this.#reader;
     let json = this.#frames.length === 1 && reader.position === 0 ? "{" : "";
     while (json.length < minChunkLength) {
+      if (this.#rest !== undefined) {
+        json += this.#encodePart(this.#rest);
+        continue;
+      }
       const frame = this.#frames.at(-1);
       if (frame === undefined) return json;
       if (!reader.hasMore) {
@@ -67,7 +76,7 @@ export class JsonWriter {
     switch (scalar) {
       case "bytes": {
         const bytes = reader.readBytes();
-        return bytes.length === 0 ? "" : `"${bytes.toString("base64")}"`;
+        return bytes.length === 0 ? "" : `"${this.#encodePart(bytes)}`;
       }
       case "string": {
         const bytes = reader.readBytes();
@@ -87,6 +96,12 @@ export class JsonWriter {
       default:
         return this.#readInteger64(scalar === "uint64");
     }
+  }
+
+  /** Returns the base64 of the start of `bytes`, with the closing quote if that is all. */
+  #encodePart(bytes: Buffer): string {
+    this.#rest = bytes.length > maxPartBytes ? bytes.subarray(maxPartBytes) : undefined;
+    return bytes.toString("base64", 0, maxPartBytes) + (this.#rest === undefined ? '"' : "");
   }
 
   #readInteger64(isUnsigned: boolean): string {

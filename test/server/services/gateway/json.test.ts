@@ -6,6 +6,7 @@ import {
   LeaseGrantRequest,
   PutRequest,
   RangeRequest,
+  RangeResponse,
   TxnRequest,
 } from "../../../../proto/gen/etcdserverpb/rpc.ts";
 import { JsonError, JsonValues } from "../../../../server/services/gateway/json-values.ts";
@@ -157,4 +158,14 @@ test("responses omit zero values", () => {
   const large = [0x08, ...Array<number>(9).fill(0xff), 0x01];
   assert.equal(write("ResponseHeader", large), '{"cluster_id":"18446744073709551615"}');
   assert.equal(write("LeaseStatus", large), '{"ID":"-1"}');
+});
+
+test("a large value is written in several chunks", () => {
+  const values = [49_151, 49_152, 49_153, 98_304, 1_000_000].map((size) => Buffer.alloc(size, "value"));
+  const message = RangeResponse.encode(RangeResponse.fromPartial({ kvs: values.map((value) => ({ value })) })).finish();
+  const writer = new JsonWriter("etcdserverpb.RangeResponse", message);
+  const chunks: string[] = [];
+  while (!writer.isDone) chunks.push(writer.next());
+  assert(chunks.every(({ length }) => length < 140_000));
+  assert(chunks.join("") === JSON.stringify({ kvs: values.map((value) => ({ value: value.toString("base64") })) }));
 });
