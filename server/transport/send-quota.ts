@@ -24,6 +24,9 @@ const maxSmallMessageBytes = 16 * 1024;
 /** For how many sweeps, about seconds, a connection counts as slow after one of its responses was dropped. */
 const slowSweeps = 600;
 
+/** The budgets for which a stream waits without giving up its turn. A user's share counts as its pool. */
+const awaitedWithTurn = new WeakSet<MemoryBudget>();
+
 /** Memory that a handler holds for a response. */
 export interface SendCharge {
   /** Returns whether other clients need the memory. */
@@ -253,8 +256,14 @@ export class SendQuota implements ClientSendQuota {
     else if (isShareShort) congested = share;
     else if (isPoolShort) congested = pool;
     if (congested === undefined) return false;
-    // All waiting streams wake at once. With their turns, they would pass this check before any is charged.
-    stream.hasTurn = false;
+    // All waiting streams wake at once. With their turns, they would pass this check before any is charged. One keeps
+    // its turn, because reads could otherwise refill the budget each time before a stream has got a new one.
+    const awaited = congested === own ? own : pool;
+    stream.hasTurn &&= !awaitedWithTurn.has(awaited);
+    if (stream.hasTurn) {
+      awaitedWithTurn.add(awaited);
+      congested.onPressureRelieved(() => awaitedWithTurn.delete(awaited));
+    }
     congested.onPressureRelieved(stream.endDelay);
     return true;
   }

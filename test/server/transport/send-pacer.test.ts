@@ -4,7 +4,7 @@ import { test } from "node:test";
 import { completeLimits } from "../../../server/transport/limits.ts";
 import { fanOutAllowance, Pacer } from "../../../server/transport/pacer.ts";
 import { createPools } from "../../../server/transport/pools.ts";
-import { PacedStream, SendQuota } from "../../../server/transport/send-quota.ts";
+import { PacedStream, type SendCharge, SendQuota } from "../../../server/transport/send-quota.ts";
 
 const event = (bytes: number, isFanOut: boolean) => ({ bytes, isCopied: false, isFanOut });
 
@@ -92,4 +92,29 @@ test("streams that have waited for memory take turns again", () => {
   assert(admitted <= 1, `${admitted} streams were admitted at once`);
   for (let i = 0; i < 1000; i++) iterate(0);
   assert.equal(admitted, 100);
+});
+
+test("reads that keep a connection congested do not starve its stream", () => {
+  const { connect, iterate } = fanOut();
+  const quota = connect();
+  const readBytes = 512 * 1024;
+  const reads: SendCharge[] = [];
+  const fill = (): void => {
+    while (!quota.isCongested) reads.push(quota.charge(readBytes));
+  };
+  let isSent = false;
+  const send = (): void => {
+    isSent ||= !quota.mustWait(paced, { bytes: readBytes, isCopied: true, isFanOut: true });
+  };
+  const paced = new PacedStream(send);
+  // The stream asks for its turn before the reads arrive, and each later turn comes after they have refilled the budget.
+  send();
+  for (let i = 0; i < 1000 && !isSent; i++) {
+    fill();
+    iterate(0);
+    // Other streams keep the pacer busy.
+    connect().mustWait(new PacedStream(() => undefined), event(10 * readBytes, true));
+    while (quota.isCongested) reads.shift()!.release();
+  }
+  assert(isSent);
 });
