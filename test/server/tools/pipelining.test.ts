@@ -1,10 +1,13 @@
 // The console and the registry server use node:http directly. Pipelined requests must not stall them or fill their memory.
 import assert from "node:assert/strict";
 import { subscribe, unsubscribe } from "node:diagnostics_channel";
+import type { ServerResponse } from "node:http";
 import { connect as connectSocket, type Socket } from "node:net";
 import { type TestContext, test } from "node:test";
 import { connect } from "../../../sdk/index.ts";
 import { startTestServer } from "../../../server/testing/index.ts";
+import { testCertificate, testKey } from "../../sdk/connection/tls-fixture.ts";
+import { mustRun } from "../../support/process.ts";
 import { waitFor } from "../../support/wait.ts";
 import { startConsole } from "./console/console.ts";
 import { startDiscovery } from "./discovery/http-support.ts";
@@ -46,4 +49,36 @@ test("pipelined streams of the console leave no watcher behind", async (t) => {
   await waitFor("the first stream is watching", async () => socket.bytesRead > 0 && !(await hasWatchers(0)));
   socket.destroy();
   await waitFor("no watcher is left", () => hasWatchers(0));
+});
+
+test("a busy console does not take a stream on a reused HTTPS connection for a pipelined one", async (t) => {
+  await using member = await startTestServer();
+  const keyPair = { cert: testCertificate, key: testKey };
+  await using server = await startConsole({ endpoints: member.endpoint, keyPair });
+  // Ends each response from a timer and then blocks, so that the next request is read before Node.js has detached that response.
+  const blockAfterResponse = (message: unknown): void => {
+    const { response } = message as { response: ServerResponse };
+    const end = response.end.bind(response);
+    t.mock.method(response, "end", (...args: Parameters<typeof end>) =>
+      setTimeout(() => {
+        end(...args);
+        process.nextTick(Atomics.wait, new Int32Array(new SharedArrayBuffer(4)), 0, 0, 30);
+      }),
+    );
+  };
+  subscribe("http.server.request.start", blockAfterResponse);
+  t.after(() => unsubscribe("http.server.request.start", blockAfterResponse));
+  const client = `
+    import { Agent, get } from "node:https";
+    const agent = new Agent({ keepAlive: true, maxSockets: 1, ca: ${JSON.stringify(testCertificate)} });
+    const options = { agent, headers: { "quorate-console": "page" } };
+    const request = (path) => new Promise((resolve) => get("${server.url}api/" + path, options, resolve));
+    for (let i = 0; i < 30; i++) {
+      await (await request("keys")).toArray();
+      const stream = await request("keys/changes");
+      console.log(stream.statusCode);
+      stream.destroy();
+    }`;
+  const { stdout } = await mustRun(process.execPath, ["--input-type=module", "--eval", client]);
+  assert.equal(stdout, "200\n".repeat(30));
 });

@@ -10,7 +10,7 @@ import type { StreamingApi } from "hono/utils/stream";
 import { z } from "zod";
 import type { Clock } from "../../../lib/clock.ts";
 import type { Logger } from "../../../lib/logger.ts";
-import { raceTimeout, repeat } from "../../../lib/sleep.ts";
+import { nextTurn, raceTimeout, repeat } from "../../../lib/sleep.ts";
 import { unmapped } from "../../../lib/system/system-dual-stack.ts";
 import { routes } from "../api/index.ts";
 import type { Authenticator, Principal } from "../auth.ts";
@@ -129,6 +129,8 @@ export class ConsoleApi {
     const { client, user } = c.var.principal;
     const { signal } = c.var.controller;
     const body = route.method === "POST" ? await readJson(c) : undefined;
+    // With TLS, Node.js gives the socket to the next response only later in this turn, although the previous one was sent.
+    if (c.env.outgoing.socket === null) await nextTurn(clock);
     signal.throwIfAborted();
     const query = new URL(c.req.url).searchParams;
     const language = c.req.header("accept-language")?.startsWith("zh") ? "zh" : "en";

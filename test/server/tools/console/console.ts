@@ -4,12 +4,15 @@ import { join } from "node:path";
 import { connect } from "../../../../sdk/index.ts";
 import type { TlsSource } from "../../../../sdk/internal.ts";
 import { systemClock } from "../../../../server/lib/system/system-clock.ts";
+import type { KeyPair } from "../../../../server/lib/system/system-https.ts";
 import { ConsoleServer } from "../../../../server/tools/console/console-server.ts";
 import { repositoryRoot } from "../../../support/paths.ts";
 
 export interface TestConsoleOptions {
   readonly endpoints: string | readonly string[];
   readonly tls?: TlsSource;
+  /** Serves HTTPS with this certificate. */
+  readonly keyPair?: KeyPair;
   readonly namespace?: string;
   readonly canWrite?: boolean;
   readonly sessionIdleTimeoutMs?: number;
@@ -17,7 +20,7 @@ export interface TestConsoleOptions {
 }
 
 export async function startConsole(options: TestConsoleOptions): Promise<ConsoleServer & AsyncDisposable> {
-  const { endpoints, tls, namespace = "", canWrite = true, sessionIdleTimeoutMs, hostNames = [] } = options;
+  const { endpoints, tls, keyPair, namespace = "", canWrite = true, sessionIdleTimeoutMs, hostNames = [] } = options;
   const server = await ConsoleServer.start({
     connect: (identity) =>
       connect({
@@ -29,6 +32,7 @@ export async function startConsole(options: TestConsoleOptions): Promise<Console
         ...identity,
       }),
     clusterTls: tls,
+    ...(keyPair === undefined ? {} : { tls: () => keyPair }),
     host: "127.0.0.1",
     port: 0,
     hostNames,
