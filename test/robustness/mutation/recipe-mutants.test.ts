@@ -1,5 +1,5 @@
 // Checks that every recipe mutant that names a regular test is killed by it. recipe-mutants.sim-test.ts has the others.
-import { copyFileSync } from "node:fs";
+import { copyFileSync, mkdirSync } from "node:fs";
 import { dirname } from "node:path";
 import { describe, test } from "node:test";
 import { launchNode } from "../../support/process.ts";
@@ -20,6 +20,8 @@ describe("regular tests kill their recipe mutants", { concurrency: 2 }, () => {
       const [file, name] = killedBy;
       const path = `test/recipes/${file}.test.js`;
       const mutated = new URL(path, builds.get(mutant));
+      // The copy has no test files, and so lacks a directory that holds nothing else.
+      mkdirSync(new URL(".", mutated), { recursive: true });
       copyFileSync(new URL(`../../../${path}`, import.meta.url), mutated);
       const args = ["--test-reporter=tap", `--test-name-pattern=${name}`, mutated.pathname];
       // Use a process group, so that the child's servers are killed with it.
