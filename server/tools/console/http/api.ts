@@ -41,6 +41,11 @@ const maxBodyBytes = 16 * 1024 * 1024;
 const maxLoginBytes = 4 * 1024;
 /** Streams send an empty line at this interval, so that proxies do not close them as idle. */
 const heartbeatMs = 15_000;
+/**
+ * How long a response waits for its socket. With TLS, Node.js takes a turn of the event loop to confirm each write of the
+ * previous response, although its client has received it and sent the next request.
+ */
+const maxSocketTurns = 10;
 
 const loginSchema = z.object({ name: nonEmptyString, password: nonEmptyString });
 
@@ -129,8 +134,7 @@ export class ConsoleApi {
     const { client, user } = c.var.principal;
     const { signal } = c.var.controller;
     const body = route.method === "POST" ? await readJson(c) : undefined;
-    // With TLS, Node.js gives the socket to the next response only later in this turn, although the previous one was sent.
-    if (c.env.outgoing.socket === null) await nextTurn(clock);
+    for (let turn = 0; c.env.outgoing.socket === null && turn < maxSocketTurns; turn++) await nextTurn(clock);
     signal.throwIfAborted();
     const query = new URL(c.req.url).searchParams;
     const language = c.req.header("accept-language")?.startsWith("zh") ? "zh" : "en";
