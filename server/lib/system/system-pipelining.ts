@@ -1,20 +1,22 @@
 // Node.js parses and starts all the HTTP/1.1 requests that have arrived on a connection without yielding, even thousands.
 import { IncomingMessage } from "node:http";
 import type { Socket } from "node:net";
-import type { Clock } from "../clock.ts";
+import { nextTurn } from "../sleep.ts";
+import { systemClock } from "./system-clock.ts";
 
 const maxRequestsPerTurn = 16;
 
-/** Closes a connection that pipelines so many requests that it would stall the event loop. */
+/**
+ * Closes a connection that pipelines so many requests that it would stall the event loop. It takes no clock, because
+ * node:http parses in the turns of the real event loop.
+ */
 export class PipeliningLimit {
   /** For the server's option of that name. Unlike the request listener, it also sees the requests that Node.js rejects itself. */
   readonly IncomingMessage: typeof IncomingMessage;
-  readonly #clock: Clock;
   /** The number of requests that were parsed in this turn of the event loop. */
   readonly #turnRequests = new Map<Socket, number>();
 
-  constructor(clock: Clock) {
-    this.#clock = clock;
+  constructor() {
     const count = (socket: Socket): void => this.#count(socket);
     this.IncomingMessage = class extends IncomingMessage {
       constructor(socket: Socket) {
@@ -25,15 +27,15 @@ export class PipeliningLimit {
   }
 
   /**
-   * Whether a response must wait for the next turn. A busy turn can poll a socket many times, and a client that does not
-   * pipeline must not reach the limit.
+   * Call before a response. It delays all but the first of a turn, because a busy turn can poll a socket many times, and a
+   * client that does not pipeline must not reach the limit.
    */
-  mustYield(socket: Socket): boolean {
-    return (this.#turnRequests.get(socket) ?? 0) > 1;
+  async beforeResponse(socket: Socket): Promise<void> {
+    if ((this.#turnRequests.get(socket) ?? 0) > 1) await nextTurn(systemClock);
   }
 
   #count(socket: Socket & { parser?: { onIncoming: () => number } }): void {
-    if (this.#turnRequests.size === 0) this.#clock.nextTurn(() => this.#turnRequests.clear());
+    if (this.#turnRequests.size === 0) systemClock.nextTurn(() => this.#turnRequests.clear());
     const requests = (this.#turnRequests.get(socket) ?? 0) + 1;
     this.#turnRequests.set(socket, requests);
     if (requests <= maxRequestsPerTurn) return;

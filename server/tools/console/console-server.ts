@@ -11,7 +11,6 @@ import type { TlsSource } from "../../../sdk/internal.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { sidecarHostsFlag } from "../../lib/foreign-requests.ts";
 import type { Logger } from "../../lib/logger.ts";
-import { nextTurn } from "../../lib/sleep.ts";
 import { bindHostOf } from "../../lib/system/system-dual-stack.ts";
 import { createHttpsServer, type KeyPairSource } from "../../lib/system/system-https.ts";
 import { PipeliningLimit } from "../../lib/system/system-pipelining.ts";
@@ -110,7 +109,7 @@ export class ConsoleServer {
     const respond = async (request: Request, env: HttpBindings | Http2Bindings): Promise<Response> => {
       const { socket } = env.incoming;
       const response = await app.fetch(request, env);
-      if (pipelining.mustYield(socket)) await nextTurn(clock);
+      await pipelining.beforeResponse(socket);
       return response;
     };
     // By default the adapter replaces the global Request and Response, which would affect an embedding process.
@@ -120,7 +119,7 @@ export class ConsoleServer {
   static async start(options: ConsoleOptions): Promise<ConsoleServer> {
     const { host, port, tls } = options;
     const assets = new Assets(options.assetsDir);
-    const pipelining = new PipeliningLimit(options.clock);
+    const pipelining = new PipeliningLimit();
     const settings = { maxHeaderSize, IncomingMessage: pipelining.IncomingMessage };
     const server = tls === undefined ? createServer(settings) : createHttpsServer(tls, settings);
     server.maxConnections = maxConnections;

@@ -61,7 +61,7 @@ interface Connection {
 export class Http1Adapter {
   readonly #options: Http1AdapterOptions;
   readonly #server: Server;
-  readonly #pipelining: PipeliningLimit;
+  readonly #pipelining = new PipeliningLimit();
   readonly #connections = new Map<Duplex, Connection>();
   #timer: Timer | undefined;
   #isDraining = false;
@@ -70,7 +70,6 @@ export class Http1Adapter {
     this.#options = options;
     const { limits } = options;
     const serverOptions = { maxHeaderSize: limits.maxHeaderListBytes, keepAliveTimeout: keepAliveTimeoutMs };
-    this.#pipelining = new PipeliningLimit(options.clock);
     const { IncomingMessage } = this.#pipelining;
     this.#server = createServer({ ...serverOptions, IncomingMessage }, (message, response) => {
       this.#serve(message, response).catch((error: unknown) => {
@@ -153,7 +152,7 @@ export class Http1Adapter {
     });
     const result = await respond(handler, toRequest(exchange, socket, connection.info), onError);
     // Node.js delivers the last body chunk before it marks the message as complete.
-    if (!message.complete || this.#pipelining.mustYield(socket)) await nextTurn(clock);
+    await (message.complete ? this.#pipelining.beforeResponse(socket) : nextTurn(clock));
     try {
       if (response.destroyed || response.headersSent) await discardResponse(result);
       else await this.#send(connection, exchange, result);

@@ -15,7 +15,6 @@ import {
 } from "../../../lib/foreign-requests.ts";
 import type { Logger } from "../../../lib/logger.ts";
 import { createRandom } from "../../../lib/random.ts";
-import { nextTurn } from "../../../lib/sleep.ts";
 import { bindHostOf, unmapped } from "../../../lib/system/system-dual-stack.ts";
 import { createHttpsServer, type KeyPairSource } from "../../../lib/system/system-https.ts";
 import { PipeliningLimit } from "../../../lib/system/system-pipelining.ts";
@@ -78,7 +77,7 @@ export class DiscoveryHttp {
   readonly #clock: Clock;
   readonly #logger: Logger;
   readonly #allowedSites: AllowedSites;
-  readonly #pipelining: PipeliningLimit;
+  readonly #pipelining = new PipeliningLimit();
   #isClosing = false;
   /** One abort signal per connection, shared by its pipelined requests. It aborts when the connection closes. */
   readonly #connections = new WeakMap<Socket, AbortSignal>();
@@ -90,7 +89,6 @@ export class DiscoveryHttp {
     this.#metrics = metrics;
     this.#clock = clock;
     this.#allowedSites = options.allowedSites ?? noOtherSites;
-    this.#pipelining = new PipeliningLimit(clock);
     const recent = new ResponseCache(view);
     this.#consul = new ConsulApi({
       view,
@@ -176,7 +174,7 @@ export class DiscoveryHttp {
       .counter("quorate_registry_http_requests_total", { endpoint, code: String(result?.status ?? "aborted") })
       .add(1);
     if (result === undefined) return void request.socket.destroy();
-    if (this.#pipelining.mustYield(request.socket)) await nextTurn(this.#clock);
+    await this.#pipelining.beforeResponse(request.socket);
     if (signal.aborted) return;
     const { status, type, headers, body } = result;
     // A load balancer can move a client to a current server only when the client opens a new connection.
