@@ -64,7 +64,7 @@ const killers: readonly (readonly [mutant: string, file: string, test: string])[
   ["repair/move-not-resumed", "server/member/repair", "a power loss at any step"],
   ["storage/commit-failure-ignored", "server/core/storage/generations", "a store rejects writes after a failure"],
   ["storage/copy-truncates-values", "server/core/storage/generations", "defragmentation copies every row"],
-  ["namespaces/open-range-escapes", "sdk/raw-namespace", "raw calls stay inside the namespace"],
+  ["namespaces/open-range-escapes", "sdk/admin/raw-namespace", "raw calls stay inside the namespace"],
   ["namespaces/context-goes-anywhere", "sdk/environment", "a context is used only with its own endpoints"],
   ["discovery/xds-serves-without-access", "server/tools/discovery/xds", "without access to the registry"],
   ["transport/namesake-hides-revoked-ca", "server/transport/member-chains", "a CRL revokes intermediate CAs"],
