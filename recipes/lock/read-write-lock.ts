@@ -8,6 +8,7 @@ import { checkOptions } from "../../sdk/internal/options.ts";
 import type { Claim } from "../ownership/acquire.ts";
 import {
   checkedName,
+  contenderKey,
   describeHolder,
   isSessionKey,
   type LockContender,
@@ -125,5 +126,7 @@ const contenderForm = /^(read|write)(?:-[^/]*|\/\1-[^/]*|\/\d+)$/;
 /** Returns whether a key is a reader or a writer, or `undefined` if it does not belong to this lock. */
 function sideOf(name: string, info: KeyWithLease): Side | undefined {
   const [, side] = (isSessionKey(info) && contenderForm.exec(info.key.slice(name.length + 1))) || [];
-  return side as Side | undefined;
+  // The key of the mutex `<name>/write` is its lease ID in hex, which may have no letter. Below 10, that is also decimal.
+  const isNestedMutex = info.leaseId >= 10n && info.key === contenderKey(`${name}/${side}`, info.leaseId);
+  return isNestedMutex ? undefined : (side as Side | undefined);
 }

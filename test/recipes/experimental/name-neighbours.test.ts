@@ -77,7 +77,15 @@ eachTarget((world) => {
     await new Counter(client, `${name}/writes`).add();
     const { id: leaseId } = await client.lease.grant({ ttl: "1h" });
     await client.kv.put(`${name}/readers/1`, "{}", { leaseId });
+    // About one lease ID in a thousand has no letter in hex, so that the key of a mutex looks like a numbered writer.
+    const digits = "1234567890123456";
+    await client.lease.grant({ ttl: "1h", id: BigInt(`0x${digits}`) });
+    for (const side of ["read", "write"]) {
+      await client.kv.put(`${name}/${side}/${digits}`, "", { leaseId: BigInt(`0x${digits}`) });
+    }
     const lock = new ReadWriteLock(client, name);
+    const { readers, writer, waiters } = await lock.inspect();
+    assert.deepEqual([readers, writer, waiters], [[], undefined, []]);
     for (const side of [lock.read, lock.write]) await (await side.acquire({ timeout: "30s" })).release();
     assert.equal((await client.kv.get(`${name}/readers/1`))?.leaseId, leaseId);
     for (const other of locks) await other.release();
