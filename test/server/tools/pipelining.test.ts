@@ -4,6 +4,7 @@ import { subscribe, unsubscribe } from "node:diagnostics_channel";
 import type { ServerResponse } from "node:http";
 import { connect as connectSocket, type Socket } from "node:net";
 import { type TestContext, test } from "node:test";
+import { setImmediate } from "node:timers/promises";
 import { connect } from "../../../sdk/index.ts";
 import { startTestServer } from "../../../server/testing/index.ts";
 import { testCertificate, testKey } from "../../sdk/connection/tls-fixture.ts";
@@ -49,6 +50,30 @@ test("pipelined streams of the console leave no watcher behind", async (t) => {
   await waitFor("the first stream is watching", async () => socket.bytesRead > 0 && !(await hasWatchers(0)));
   socket.destroy();
   await waitFor("no watcher is left", () => hasWatchers(0));
+});
+
+test("a stream of the console starts after the previous response of its connection, however long that takes", async (t) => {
+  await using member = await startTestServer();
+  await using server = await startConsole({ endpoints: member.endpoint });
+  const request = (path: string): string =>
+    `GET /ui/api/${path} HTTP/1.1\r\nHost: localhost\r\nquorate-console: page\r\n\r\n`;
+  const delayResponse = (message: unknown): void => {
+    const { response } = message as { response: ServerResponse };
+    const end = response.end.bind(response);
+    t.mock.method(response, "end", async (...args: Parameters<typeof end>) => {
+      for (let turn = 0; turn < 1000; turn++) await setImmediate();
+      end(...args);
+    });
+  };
+  subscribe("http.server.request.start", delayResponse);
+  t.after(() => unsubscribe("http.server.request.start", delayResponse));
+  let received = "";
+  send(t, server.url, request("session") + request("keys/changes")).on("data", (chunk) => {
+    received += chunk;
+  });
+  const statuses = () => received.match(/HTTP\/1.1 \d+/g) ?? [];
+  await waitFor("both responses have started", () => statuses().length === 2);
+  assert.deepEqual(statuses(), ["HTTP/1.1 200", "HTTP/1.1 200"]);
 });
 
 test("a busy console does not take a stream on a reused HTTPS connection for a pipelined one", async (t) => {

@@ -1,5 +1,7 @@
 // The console's JSON API as a Hono app: CSRF check, login, read-only mode, body limits and response encoding.
 
+import { once } from "node:events";
+import type { Socket } from "node:net";
 import type { HttpBindings } from "@hono/node-server";
 import { type Context, Hono, type MiddlewareHandler } from "hono";
 import { bodyLimit } from "hono/body-limit";
@@ -10,7 +12,7 @@ import type { StreamingApi } from "hono/utils/stream";
 import { z } from "zod";
 import type { Clock } from "../../../lib/clock.ts";
 import type { Logger } from "../../../lib/logger.ts";
-import { nextTurn, raceTimeout, repeat } from "../../../lib/sleep.ts";
+import { raceTimeout, repeat } from "../../../lib/sleep.ts";
 import { unmapped } from "../../../lib/system/system-dual-stack.ts";
 import { routes } from "../api/index.ts";
 import type { Authenticator, Principal } from "../auth.ts";
@@ -41,11 +43,6 @@ const maxBodyBytes = 16 * 1024 * 1024;
 const maxLoginBytes = 4 * 1024;
 /** Streams send an empty line at this interval, so that proxies do not close them as idle. */
 const heartbeatMs = 15_000;
-/**
- * How long a response waits for its socket. With TLS, Node.js takes a turn of the event loop to confirm each write of the
- * previous response, although its client has received it and sent the next request.
- */
-const maxSocketTurns = 10;
 
 const loginSchema = z.object({ name: nonEmptyString, password: nonEmptyString });
 
@@ -54,6 +51,8 @@ export class ConsoleApi {
   readonly #options: ConsoleApiOptions;
   /** Each request has its own controller: `AbortSignal.any` would leak an entry per request on a long-lived signal. */
   readonly #inFlight = new Map<Promise<void>, AbortController>();
+  /** The connections on which a stream waits for the previous response. */
+  readonly #awaitedSockets = new WeakSet<Socket>();
   #isClosed = false;
 
   constructor(options: ConsoleApiOptions) {
@@ -134,7 +133,7 @@ export class ConsoleApi {
     const { client, user } = c.var.principal;
     const { signal } = c.var.controller;
     const body = route.method === "POST" ? await readJson(c) : undefined;
-    for (let turn = 0; c.env.outgoing.socket === null && turn < maxSocketTurns; turn++) await nextTurn(clock);
+    if ("stream" in route || "download" in route) await this.#awaitSocket(c);
     signal.throwIfAborted();
     const query = new URL(c.req.url).searchParams;
     const language = c.req.header("accept-language")?.startsWith("zh") ? "zh" : "en";
@@ -143,6 +142,27 @@ export class ConsoleApi {
     if ("stream" in route) return this.#sendMessages(c, route.stream(context));
     if ("download" in route) return this.#sendFile(c, await route.download(context));
     return json(c, await ("write" in route ? route.write(context) : route.read(context)));
+  }
+
+  /**
+   * Waits until the previous response of the connection has finished. Before that, Node.js emits no `close` on this
+   * response, so a stream might never end. One request may wait: with TLS, a client that does not pipeline can send its
+   * next request before Node.js has confirmed the writes of the previous response.
+   */
+  async #awaitSocket({ env: { incoming, outgoing }, var: { controller } }: Context<Env>): Promise<void> {
+    if (outgoing.socket !== null) return;
+    const { socket } = incoming;
+    if (this.#awaitedSockets.has(socket)) {
+      throw new ApiError("INVALID", "failed to start a stream: its request is pipelined");
+    }
+    const abort = (): void => controller.abort();
+    if (socket.destroyed) abort();
+    this.#awaitedSockets.add(socket.once("close", abort));
+    try {
+      await once(outgoing, "socket", { signal: controller.signal });
+    } finally {
+      this.#awaitedSockets.delete(socket.off("close", abort));
+    }
   }
 
   /** Streams newline-delimited JSON. The status is already sent, so an error becomes the last message. */
@@ -189,8 +209,6 @@ export class ConsoleApi {
     const { signal } = c.var.controller;
     const { outgoing } = c.env;
     const destroy = (): void => void outgoing.destroy();
-    // Node.js emits no `close` on a pipelined response that waits for the socket, so its stream might never end.
-    if (outgoing.socket === null) throw new ApiError("INVALID", "failed to start a stream: its request is pipelined");
     return stream(c, async (out) => {
       signal.addEventListener("abort", destroy);
       try {
