@@ -124,7 +124,7 @@ class LockSide extends Lockable {
 const contenderForm = /^(read|write)(?:-[^/]*|\/\1-[^/]*|\/\d+)$/;
 
 /** Returns whether a key is a reader or a writer, or `undefined` if it does not belong to this lock. */
-function sideOf(name: string, info: KeyWithLease): Side | undefined {
+export function sideOf(name: string, info: KeyWithLease): Side | undefined {
   const [, side] = (isSessionKey(info) && contenderForm.exec(info.key.slice(name.length + 1))) || [];
   // The key of the mutex `<name>/write` is its lease ID in hex, which may have no letter. Below 10, that is also decimal.
   const isNestedMutex = info.leaseId >= 10n && info.key === contenderKey(`${name}/${side}`, info.leaseId);

@@ -1,6 +1,7 @@
 // Explains a mutex, read-write lock or semaphore. The key layout determines the type.
 import { ReadWriteLock, Semaphore } from "../../../../recipes/index.ts";
 import { decodeLimit, decodeSharedLimit, sharedLimitKey } from "../../../../recipes/lock/permit-limit.ts";
+import { sideOf } from "../../../../recipes/lock/read-write-lock.ts";
 import {
   isChildKey,
   isContender,
@@ -92,7 +93,8 @@ export async function explainLock(context: ExplainContext): Promise<Explanation 
 
 const isOfLock = (name: string, info: KeyWithLease): boolean =>
   isContender(name, info) ||
-  (isSessionKey(info) && /^(holders\/|(read|write)(-|\/\2-))[^/]+$/.test(info.key.slice(name.length + 1)));
+  sideOf(name, info) !== undefined ||
+  (isSessionKey(info) && isChildKey(`${name}/holders/`, info.key));
 
 async function readMutex(context: ExplainContext, below: KeysBelow): Promise<Queue | undefined> {
   const contenders = await readWaitQueue(context, below);
@@ -107,8 +109,7 @@ async function readReadWriteLock(
   { client, name, signal }: ExplainContext,
   keys: readonly KeyWithLease[],
 ): Promise<Queue | undefined> {
-  const form = /^(read|write)(-|\/\1-)/;
-  if (!keys.some((info) => isSessionKey(info) && form.test(info.key.slice(name.length + 1)))) return undefined;
+  if (keys.every((info) => sideOf(name, info) === undefined)) return undefined;
   const { readers, writer, waiters } = await new ReadWriteLock(client, name).inspect({ signal });
   const writers = writer === undefined ? [] : [writer];
   const values = { name, readers: readers.length, writers: writers.length, waiters: waiters.length };

@@ -85,6 +85,20 @@ eachServer((world) => {
     await permit.release();
   });
 
+  test("recognizes the same keys of a read-write lock as the lock itself", async () => {
+    const client = await world.connect();
+    const { id: leaseId } = await client.lease.grant({ ttl: "1h" });
+    for (const side of ["read", "write"]) {
+      for (const suffix of ["-1", `/${side}-1`, "/1", "/other", "-cache/1", "ers/1", `/${side}-cache/1`]) {
+        const name = `${world.prefix()}catalogue`;
+        await client.kv.put(`${name}/${side}${suffix}`, "", { leaseId });
+        const { readers, writer } = await new ReadWriteLock(client, name).inspect();
+        const isReadWrite = codes(await explain(client, "lock", name)).includes("lock.readWrite");
+        assert.equal(isReadWrite, readers.length > 0 || writer !== undefined, `${side}${suffix}`);
+      }
+    }
+  });
+
   test("names the active instance of a singleton, whose election has the values of a lock", async () => {
     const client = await world.connect();
     const name = `${world.prefix()}job`;
