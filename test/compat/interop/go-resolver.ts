@@ -5,6 +5,7 @@ import { cpSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { Registry } from "../../../recipes/index.ts";
 import { type Client, connect } from "../../../sdk/index.ts";
+import { blockWith } from "../../e2e/guide/js-examples.ts";
 import { freePorts } from "../../support/free-ports.ts";
 import { startMisconfigured } from "../../support/misconfigured-instance.ts";
 import type { ServerUnderTest } from "../../support/server-under-test.ts";
@@ -13,7 +14,6 @@ import { endpointsOf, waitWhileRunning } from "./discovery-process.ts";
 import { type HealthServer, startHealthServer } from "./health-server.ts";
 import { type Outcome, outcomeOf } from "./outcomes.ts";
 import { buildGo, cacheFolder, run, sources } from "./prepare.ts";
-import { blockWith } from "./xds/guide.ts";
 
 const target = "etcd:///services/billing";
 
@@ -22,7 +22,7 @@ const requestProgress = "client.RequestProgress(context.Background())";
 /** Builds the resolver example of docs/guide/grpc.md. It takes its endpoint from `ENDPOINT`, and `request` replaces its request. */
 export function buildResolverExample(name: string, request = requestProgress): string {
   const directory = cacheFolder(`go-resolver-${name}`);
-  const code = blockWith(requestProgress, "grpc.md")
+  const code = blockWith("grpc.md", requestProgress)
     .replace(requestProgress, request)
     .replace('"127.0.0.1:2379"', 'os.Getenv("ENDPOINT")')
     .replace('"log"', '"log"\n"os"');

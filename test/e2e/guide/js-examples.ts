@@ -8,13 +8,13 @@ import { repositoryRoot } from "../../support/paths.ts";
 import { mustRun } from "../../support/process.ts";
 import { tempDir } from "../../support/temp-dir.ts";
 import { guideFolder, guidePages } from "./pages.ts";
+import { blockContaining, codeBlocksOf } from "./shell.ts";
 
 /** Returns the first code block of a page that contains `part`. */
 export function blockWith(pageName: string, part: string): string {
-  const text = guidePages().find(({ path }) => path === `${guideFolder}/${pageName}`)?.text ?? "";
-  const code = [...text.matchAll(/^```\w+\n(.*?)^```$/gms)].find(([block]) => block.includes(part))?.[1];
-  if (code === undefined) throw new Error(`failed to find an example: no block of ${pageName} contains ${part}`);
-  return code;
+  const page = guidePages().find(({ path }) => path === `${guideFolder}/${pageName}`);
+  if (page === undefined) throw new Error(`failed to find an example: the guide has no page ${pageName}`);
+  return blockContaining(codeBlocksOf(page), part);
 }
 
 /** Creates a project with the built packages and `packages`, and with `source` as its `main.mjs`. Returns its directory. */

@@ -1,20 +1,13 @@
 // Runs the examples of docs/guide/xds.md as they are printed, except for their ports.
 import assert from "node:assert/strict";
-import { cpSync, readFileSync, writeFileSync } from "node:fs";
+import { cpSync, writeFileSync } from "node:fs";
 import { delimiter, dirname, join } from "node:path";
-import { quorateProgram, repositoryRoot } from "../../../support/paths.ts";
+import { blockWith } from "../../../e2e/guide/js-examples.ts";
+import { quorateProgram } from "../../../support/paths.ts";
 import { launch, mustRun } from "../../../support/process.ts";
 import { sources } from "../prepare.ts";
 import { waitUntilListening } from "./clients.ts";
 import { type Case, type Fixture, freePort } from "./fixture.ts";
-
-/** Returns the first code block of a guide page that contains `text`. */
-export function blockWith(text: string, file = "xds.md"): string {
-  const page = readFileSync(join(repositoryRoot, "docs/guide", file), "utf8");
-  const block = [...page.matchAll(/^```\w+\n(.*?)^```$/gms)].find(([, code]) => code!.includes(text));
-  assert.ok(block !== undefined, `the guide has no example with ${text}`);
-  return block[1]!;
-}
 
 /** Returns the arguments of `bash` for commands of the page. `npx quorate` runs the build under test. */
 function shellArgs({ discovery }: Fixture, commands: string): string[] {
@@ -26,26 +19,29 @@ async function runGrpcExample(fixture: Fixture, file: string, code: string, comm
   const cwd = fixture.pki.folder;
   writeFileSync(join(cwd, file), code);
   await fixture.add("billing", "billing");
-  const { stdout } = await mustRun("bash", shellArgs(fixture, blockWith("GRPC_XDS_BOOTSTRAP=") + command), { cwd });
+  const { stdout } = await mustRun("bash", shellArgs(fixture, blockWith("xds.md", "GRPC_XDS_BOOTSTRAP=") + command), {
+    cwd,
+  });
   assert.equal(stdout, "SERVING\n");
 }
 
 export const goExample: Case = (fixture) => {
   // The suite's module pins the versions.
   for (const file of ["go.mod", "go.sum"]) cpSync(join(sources, "xds-go", file), join(fixture.pki.folder, file));
-  return runGrpcExample(fixture, "main.go", blockWith("package main"), "go run .");
+  return runGrpcExample(fixture, "main.go", blockWith("xds.md", "package main"), "go run .");
 };
 
 export const pythonExample =
   (python: string): Case =>
   (fixture) =>
-    runGrpcExample(fixture, "main.py", blockWith("import grpc"), `"${python}" main.py`);
+    runGrpcExample(fixture, "main.py", blockWith("xds.md", "import grpc"), `"${python}" main.py`);
 
 export const envoyExample =
   (envoy: string): Case =>
   async (fixture) => {
     const port = await freePort();
-    const argsOf = (text: string): string[] => shellArgs(fixture, blockWith(text).replaceAll(":10000", `:${port}`));
+    const argsOf = (text: string): string[] =>
+      shellArgs(fixture, blockWith("xds.md", text).replaceAll(":10000", `:${port}`));
     const env = { ...process.env, PATH: [dirname(envoy), process.env["PATH"]].join(delimiter) };
     await fixture.add("billing", "billing");
     await using proxy = launch("bash", argsOf("--for envoy"), { cwd: fixture.pki.folder, env, detached: true });
