@@ -24,8 +24,8 @@ const maxSmallMessageBytes = 16 * 1024;
 /** For how many sweeps, about seconds, a connection counts as slow after one of its responses was dropped. */
 const slowSweeps = 600;
 
-/** The budgets for which a stream waits without giving up its turn. A user's share counts as its pool. */
-const awaitedWithTurn = new WeakSet<MemoryBudget>();
+/** The budgets for which a stream waits without giving up its turn. A user's share is represented by its tenant. */
+const awaitedWithTurn = new WeakSet<object>();
 
 /** Memory that a handler holds for a response. */
 export interface SendCharge {
@@ -258,7 +258,7 @@ export class SendQuota implements ClientSendQuota {
     if (congested === undefined) return false;
     // All waiting streams wake at once. With their turns, they would pass this check before any is charged. One keeps
     // its turn, because reads could otherwise refill the budget each time before a stream has got a new one.
-    const awaited = congested === own ? own : pool;
+    const awaited = congested instanceof MemoryBudget ? congested : (this.#account?.tenant ?? pool);
     stream.hasTurn &&= !awaitedWithTurn.has(awaited);
     if (stream.hasTurn) {
       awaitedWithTurn.add(awaited);

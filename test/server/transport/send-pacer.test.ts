@@ -1,6 +1,8 @@
 // Fan-out takes turns, so that it does not delay other work.
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { UsageShare } from "../../../server/services/quota/user-usage.ts";
+import type { ConnectionAccount } from "../../../server/transport/connection-account.ts";
 import { completeLimits } from "../../../server/transport/limits.ts";
 import { fanOutAllowance, Pacer } from "../../../server/transport/pacer.ts";
 import { createPools } from "../../../server/transport/pools.ts";
@@ -23,7 +25,8 @@ function fanOut() {
     fanOutAllowance(() => state.unwrittenBytes),
   );
   const limits = completeLimits({});
-  const connect = (pools = createPools(limits).sendQuota) => new SendQuota(limits, pools, pacer);
+  const connect = (pools = createPools(limits).sendQuota, account?: ConnectionAccount) =>
+    new SendQuota(limits, pools, pacer, undefined, account);
   const served: number[] = [];
   for (let i = 0; i < 1000; i++)
     if (!connect().mustWait(new PacedStream(() => served.push(i)), event(200, true))) served.push(i);
@@ -117,4 +120,36 @@ test("reads that keep a connection congested do not starve its stream", () => {
     while (quota.isCongested) reads.shift()!.release();
   }
   assert(isSent);
+});
+
+test("a user whose share stays congested does not starve the stream of another user", () => {
+  const { connect, iterate } = fanOut();
+  const pools = createPools(completeLimits({})).sendQuota;
+  const bytes = 512 * 1024;
+  const occupyPacer = (): void => {
+    for (let i = 0; i < 100; i++) connect().mustWait(new PacedStream(() => undefined), event(bytes, true));
+  };
+  const [, second] = [1, 2].map(() => {
+    const share = new UsageShare(
+      () => 2 * bytes,
+      () => 0,
+      assert.fail,
+    );
+    const quota = connect(pools, { tenant: {}, shareOf: () => share } as unknown as ConnectionAccount);
+    const state = { isSent: false };
+    const send = (): void => {
+      state.isSent ||= !quota.mustWait(paced, { bytes, isCopied: true, isFanOut: true });
+    };
+    const paced = new PacedStream(send);
+    // The stream's turn comes after reads have filled the share.
+    occupyPacer();
+    send();
+    const reads = quota.charge(2 * bytes);
+    for (let i = 0; i < 1000; i++) iterate(0);
+    return { state, reads };
+  });
+  assert(!second!.state.isSent, "the stream did not wait for its share");
+  occupyPacer();
+  second!.reads.release();
+  assert(second!.state.isSent, "the stream lost its turn");
 });
