@@ -46,6 +46,8 @@ export interface PoolOptions {
 
 /** Delay before the next member is tried in parallel with a pending connection attempt. */
 const staggerMs = 250;
+/** How long a search waits for a new connection before it returns to a connected member that has failed a call. */
+const reuseDelayMs = 1000;
 /** How long a search waits for configured endpoints that have not failed before it also tries the fallbacks. */
 const fallbackDelayMs = 1000;
 /** Delay between attempts to return from a fallback. The configured endpoints may be gone permanently. */
@@ -456,34 +458,55 @@ export class EndpointPool {
     });
   }
 
-  /** Resolves with the first candidate that connects. The next attempt starts when one fails, or after `staggerMs`. */
+  /**
+   * Resolves with the first endpoint that connects, or with undefined once every attempt has failed. The next attempt starts
+   * when one fails, or after `staggerMs`.
+   */
   #race(candidates: readonly Endpoint[]): Promise<Endpoint | undefined> {
     return new Promise((resolve) => {
-      let started = 0;
-      let failed = 0;
+      const startMs = this.#clock.nowMs();
+      const untried = [...candidates];
+      let pendingCount = 0;
+      let isSettled = false;
       let timer: Timer | undefined;
-      const startNext = (): void => {
+      const settle = (winner: Endpoint | undefined): void => {
+        isSettled = true;
         timer?.cancel();
-        const endpoint = candidates[started];
-        if (endpoint === undefined) {
-          if (failed === candidates.length) resolve(undefined);
-          return;
-        }
-        started += 1;
+        resolve(winner);
+      };
+      const startNext = (): void => {
+        // A fallback may have ended the search.
+        const isNeeded = !isSettled && !this.isClosed && this.#current?.connection === undefined;
+        if (!isNeeded || untried.length + pendingCount === 0) return void settle(undefined);
+        timer?.cancel();
+        timer = this.#clock.setTimer(staggerMs, startNext);
+        const endpoint = untried.shift() ?? this.#lateCandidate(this.#clock.nowMs() - startMs);
+        if (endpoint === undefined) return;
+        pendingCount += 1;
         endpoint.open().then(
           () => {
-            timer?.cancel();
-            resolve(endpoint);
+            settle(endpoint);
             this.#dropSpare(endpoint);
           },
           () => {
-            failed += 1;
+            pendingCount -= 1;
             startNext();
           },
         );
-        timer = this.#clock.setTimer(staggerMs, startNext);
       };
       startNext();
     });
+  }
+
+  /**
+   * Returns a voter whose backoff has ended during a race. It must not wait for the attempt on a hung member, which lasts
+   * for the connect timeout. After that time there is none, so that the race ends.
+   */
+  #lateCandidate(elapsedMs: number): Endpoint | undefined {
+    if (elapsedMs >= this.#options.connection.connectTimeoutMs) return undefined;
+    return this.#due().find(
+      ({ isConnecting, identity, connection }) =>
+        !isConnecting && !identity?.isLearner && (connection === undefined || elapsedMs >= reuseDelayMs),
+    );
   }
 }

@@ -9,6 +9,8 @@ import { leaderOf } from "../../robustness/sim/world.ts";
 import { type Simulation, simulate } from "../../support/simulation.ts";
 import { sleep, waitFor } from "../../support/wait.ts";
 
+const keepAlivePath = "/etcdserverpb.Lease/LeaseKeepAlive";
+
 const followersOf = ({ world }: Simulation): SimMember[] =>
   [...world.members.values()].filter((member) => member !== leaderOf(world));
 
@@ -55,7 +57,7 @@ simulate("a lock outlives a hung member that a TCP balancer chooses five more ti
 simulate("a lock outlives a hung member that an HTTP/2 proxy chooses for five more streams", async (simulation) => {
   const balancer = simulation.balancer("http2");
   const hung = routeTo(balancer, followersOf(simulation)[0]!);
-  choose(balancer, hung, 6, "/etcdserverpb.Lease/LeaseKeepAlive");
+  choose(balancer, hung, 6, keepAlivePath);
   const client = await simulation.connect({ endpoints: balancer.endpoint, followMembership: false });
   const lock = await new Mutex(client, "lock").acquire();
   await sleep(6000);
@@ -222,3 +224,66 @@ simulate("without any leader, a client still connects and reads locally", async 
   await sleep(10_000);
   await client.kv.put("key", "other");
 });
+
+/** Faults that put a member in backoff. The followers of a hung leader reject keepalives until they have elected another. */
+const briefFaults: { readonly [name: string]: (route: Route) => void } = {
+  "refuse connections": (route) => route.refuse(),
+  "reject keepalives": (route) => route.scripts.set(keepAlivePath, (call) => call.end(14, "etcdserver: no leader")),
+};
+
+/** The longest backoff of an endpoint, the delay between two connection attempts, and the time for a few round trips. */
+const maxReconnectMs = 1000 + 250 + 250;
+
+for (const [name, inject] of Object.entries(briefFaults)) {
+  for (const loadBalancingPolicy of ["sticky", "pickFirst", "roundRobin"] as const) {
+    simulate(
+      `a hung member does not delay the return to those that ${name} briefly (${loadBalancingPolicy})`,
+      async (simulation) => {
+        for (const hungCount of [1, 2]) {
+          for (const faultMs of [100, 500, 1500, 3000, 5100]) {
+            const routes = [...simulation.world.members.values()].map((member) => simulation.route(member));
+            const endpoints = routes.map(({ endpoint }) => endpoint);
+            await using client = await simulation.connect({ endpoints, loadBalancingPolicy, followMembership: false });
+            const lease = await client.lease.open({ ttl: "15s" });
+            // Shortly before the first keepalive is due.
+            await sleep(3900);
+            const others = routes.slice(hungCount);
+            for (const route of routes.slice(0, hungCount)) {
+              route.blackhole();
+              route.cut();
+            }
+            for (const route of others) inject(route);
+            await sleep(faultMs);
+            for (const route of others) {
+              route.heal();
+              route.scripts.clear();
+            }
+            const description = `${hungCount} hung, and a fault of ${faultMs} ms`;
+            const waitedMs = await elapsedMs(simulation, client.kv.get("a", { timeout: "30s" }));
+            assert(waitedMs <= maxReconnectMs, `${description}: a read took ${waitedMs} ms`);
+            await sleep(10_000);
+            assert.equal(lease.signal.aborted, false, description);
+          }
+        }
+      },
+    );
+  }
+}
+
+simulate(
+  "a member that is slow to connect is preferred to a connected one that has just failed",
+  async (simulation) => {
+    const [failing, slow] = [simulation.route(), simulation.route()];
+    const client = await simulation.connect({ endpoints: failing.endpoint, followMembership: false });
+    client.setEndpoints([failing.endpoint, slow.endpoint]);
+    slow.delay(80);
+    let rejections = 0;
+    failing.scripts.set(keepAlivePath, (call) => {
+      rejections += 1;
+      call.end(14, "etcdserver: no leader");
+    });
+    const lease = await client.lease.open({ ttl: "15s" });
+    await sleep(20_000);
+    assert.deepEqual([rejections, lease.signal.aborted], [1, false]);
+  },
+);
