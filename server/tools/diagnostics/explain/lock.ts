@@ -94,7 +94,7 @@ export async function explainLock(context: ExplainContext): Promise<Explanation 
 const isOfLock = (name: string, info: KeyWithLease): boolean =>
   isContender(name, info) ||
   sideOf(name, info) !== undefined ||
-  (isSessionKey(info) && isChildKey(`${name}/holders/`, info.key));
+  (isSessionKey(info) && /^holders\/[^/]+$/.test(info.key.slice(name.length + 1)));
 
 async function readMutex(context: ExplainContext, below: KeysBelow): Promise<Queue | undefined> {
   const contenders = await readWaitQueue(context, below);

@@ -99,6 +99,19 @@ eachServer((world) => {
     }
   });
 
+  test("does not list the past holder of a nested lock", async () => {
+    const client = await world.connect();
+    const name = `${world.prefix()}orders`;
+    await using session = await openSession(client, { ttl: "30s" });
+    await (await new Mutex(client, `${name}/42`, { session }).acquire()).release();
+    await using _lock = await new Mutex(client, name, { session }).acquire();
+    const { parties } = await explain(client, "lock", name);
+    assert.deepEqual(
+      parties.map(({ role }) => role),
+      ["present"],
+    );
+  });
+
   test("names the active instance of a singleton, whose election has the values of a lock", async () => {
     const client = await world.connect();
     const name = `${world.prefix()}job`;
