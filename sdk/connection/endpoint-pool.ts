@@ -468,9 +468,12 @@ export class EndpointPool {
       const untried = [...candidates];
       let pendingCount = 0;
       let isSettled = false;
+      let failedWinner: Endpoint | undefined;
       let timer: Timer | undefined;
       const settle = (winner: Endpoint | undefined): void => {
+        if (isSettled) return;
         isSettled = true;
+        if (winner !== undefined && winner.failures > 0) failedWinner = winner;
         timer?.cancel();
         resolve(winner);
       };
@@ -485,8 +488,10 @@ export class EndpointPool {
         pendingCount += 1;
         endpoint.open().then(
           () => {
+            if (failedWinner !== undefined) this.#replace(failedWinner, endpoint);
             settle(endpoint);
-            this.#dropSpare(endpoint);
+            // A failed winner may be replaced within this turn, when it already has calls in flight.
+            if (endpoint !== failedWinner) this.#dropSpare(endpoint);
           },
           () => {
             pendingCount -= 1;
@@ -496,6 +501,16 @@ export class EndpointPool {
       };
       startNext();
     });
+  }
+
+  /**
+   * Moves from a member that won a race only because it was still connected after a failure. A slow link looks like a hung
+   * member until it connects, and would otherwise lose every race. Successful calls since then do not keep the failed member,
+   * because it may serve reads and still ignore keepalives.
+   */
+  #replace(failed: Endpoint, connected: Endpoint): void {
+    const isSuitable = connected.connection?.isLeaderless === false && !connected.identity?.isLearner;
+    if (this.#current === failed && isSuitable) this.#use(connected);
   }
 
   /**

@@ -287,3 +287,32 @@ simulate(
     assert.deepEqual([rejections, lease.signal.aborted], [1, false]);
   },
 );
+
+for (const loadBalancingPolicy of ["sticky", "pickFirst"] as const) {
+  simulate(
+    `a member on a slow link replaces one that leaves keepalives unanswered (${loadBalancingPolicy})`,
+    async (simulation) => {
+      for (const delayMs of [80, 150, 250, 350]) {
+        for (const isReading of [false, true]) {
+          const [failing, slow] = [simulation.route(), simulation.route()];
+          const options = { endpoints: failing.endpoint, loadBalancingPolicy, followMembership: false };
+          await using client = await simulation.connect(options);
+          client.setEndpoints([failing.endpoint, slow.endpoint]);
+          slow.delay(delayMs);
+          failing.scripts.set(keepAlivePath, () => undefined);
+          const lease = await client.lease.open({ ttl: "15s" });
+          for (let step = 0; step < 100; step++) {
+            // A successful read resets the failures of the member that ignores the keepalives.
+            if (isReading) await client.kv.get("a");
+            await sleep(200);
+          }
+          assert.equal(
+            lease.signal.aborted,
+            false,
+            `a delay of ${delayMs} ms, ${isReading ? "with" : "without"} reads`,
+          );
+        }
+      }
+    },
+  );
+}
