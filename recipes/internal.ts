@@ -1,7 +1,7 @@
 // The parts of the recipes that the server's tools use, but that are not public. The packages do not export it.
 export { requirePath } from "./config/check-paths.ts";
 export { parsePath, pathText } from "./config/config-path.ts";
-export { withoutSurvivor } from "./config/config-sources.ts";
+export { alwaysRequired, withoutSurvivor } from "./config/config-sources.ts";
 export { decodeText, parseConfigDocument, parseSetting } from "./config/config-value.ts";
 export { loadConfigWithBackoff } from "./config/load-config.ts";
 export type { RequestDiagnostics } from "./diagnostics.ts";

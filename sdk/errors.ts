@@ -33,7 +33,9 @@ export type ErrorCode =
   | "CODEC"
   /** The requested revision has been compacted. */
   | "COMPACTED"
-  /** The configuration is malformed, does not satisfy its schema, or was rejected by `apply`. */
+  /** The configuration satisfies its schema, but the application's `apply` has failed for it. */
+  | "CONFIG_APPLY_FAILED"
+  /** The configuration is malformed, does not satisfy its schema, or has an empty required source. */
   | "CONFIG_INVALID"
   /** A configuration source could not be read, and there is no valid fallback. */
   | "CONFIG_UNAVAILABLE"

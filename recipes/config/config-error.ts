@@ -12,7 +12,11 @@ export interface ConfigIssue {
   readonly source?: string | undefined;
 }
 
-/** The configuration failed validation (`CONFIG_INVALID`) or could not be read (`CONFIG_UNAVAILABLE`). */
+/**
+ * The configuration failed validation (`CONFIG_INVALID`), could not be read (`CONFIG_UNAVAILABLE`), or is valid, but
+ * `apply` has failed for it (`CONFIG_APPLY_FAILED`). The last is retryable, and its `cause` is what `apply` threw. If that
+ * error may hold a secret, the cause is a copy with the secrets masked, and without the properties that are objects.
+ */
 export class ConfigError extends QuorateError {
   static {
     brand(ConfigError, "ConfigError");
@@ -23,7 +27,7 @@ export class ConfigError extends QuorateError {
   readonly issues: readonly ConfigIssue[];
 
   constructor(
-    code: "CONFIG_INVALID" | "CONFIG_UNAVAILABLE",
+    code: "CONFIG_APPLY_FAILED" | "CONFIG_INVALID" | "CONFIG_UNAVAILABLE",
     message: string,
     issues: readonly ConfigIssue[],
     details: ErrorDetails = {},
@@ -47,7 +51,8 @@ export class ConfigError extends QuorateError {
 /**
  * What a configuration has started with, because its sources failed with `error`.
  * - `earlierRelease`: the release `version` of `source`, because the stable release was rejected.
- * - `lastGood`: the `lastGood` file, because the cluster was unavailable or its values were invalid.
+ * - `lastGood`: the `lastGood` file, because the cluster was unavailable, or its values were invalid or failed
+ *   in `apply`.
  * - `survivor`: the values of a member without a leader, which may be stale. It requires a `lazy` client.
  * - `incomplete`: all sources except those in `missing`, which have not responded yet.
  */

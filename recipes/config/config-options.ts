@@ -27,13 +27,14 @@ export interface ConfigOptions<S extends StandardSchema> extends CallOptions {
   /**
    * Puts valid values into effect before they become `current`, at startup and whenever they differ from those that it
    * last accepted. If it throws or rejects, it must leave the previous values in effect. The update is then rejected with
-   * its message, and retried with a backoff of 100 ms to 5 s until it succeeds or a newer one arrives. Calls do not
-   * overlap, and the next one gets the newest values; after 30 s, the configuration emits `warning`. Default: none.
+   * `CONFIG_APPLY_FAILED`, and retried with a backoff of 100 ms to 5 s until it succeeds or a newer one arrives. At startup,
+   * it is not retried. Calls do not overlap, and the next one gets the newest values; after 30 s, the configuration emits
+   * `warning`. Default: none.
    */
   apply?(next: DeepReadonly<SchemaOutput<S>>): void | Promise<void>;
   /**
-   * How long to wait for the cluster at startup. After that, `loadConfig` falls back to `lastGood` or to the other
-   * sources, and rejects if they do not yield a valid configuration. Default: fall back after 5 s, and keep waiting
+   * How long to wait for the cluster at startup. After that, `loadConfig` falls back to `lastGood`, or skips the
+   * sources that have `required: false`, and rejects if that yields no valid configuration. Default: fall back after 5 s, and keep waiting
    * indefinitely if there is no valid fallback.
    */
   readonly timeout?: Duration | undefined;

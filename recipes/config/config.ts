@@ -23,6 +23,7 @@ import { reasonOf } from "../errors.ts";
 import { callSafely } from "../internal/callbacks.ts";
 import { RunMonitor } from "../internal/run-monitor.ts";
 import { cleanupTimeoutMs, systemTiming, type Timing, WaitDeadline } from "../internal/waiting.ts";
+import { applyFailure } from "./apply-failure.ts";
 import { ConfigError, type ConfigFallback } from "./config-error.ts";
 import type { ConfigChange, ConfigOptions, ConfigRejection } from "./config-options.ts";
 import type { ConfigProblem } from "./config-problem.ts";
@@ -34,12 +35,12 @@ import {
   differenceAt,
   findPaths,
   maskSecrets,
+  maskTexts,
   mergeTrees,
   type Path,
   PathPatterns,
   pathText,
   quotesAny,
-  redactText,
   secretTextsOf,
   valueAt,
 } from "./config-tree.ts";
@@ -393,7 +394,7 @@ export class Config<T>
     const { error, substitute } = outcome;
     this.#fallback = substitute?.onApplied?.(this.#secrets);
     if (this.#fallback === undefined) this.#reject(error, substitute?.slot);
-    else if (error.code === "CONFIG_INVALID") this.#rejection = { ...originOf(substitute?.slot), error };
+    else if (error.code !== "CONFIG_UNAVAILABLE") this.#rejection = { ...originOf(substitute?.slot), error };
     return undefined;
   }
 
@@ -498,8 +499,7 @@ export class Config<T>
       if (paths.length > 0)
         await this.#monitor("the `apply` callback", () => this.#options.apply?.(copySettings(next)));
     } catch (error) {
-      // The error is not kept as the cause, because its message may contain a secret.
-      return { error: invalid(this.#redact(reasonOf(error), next, ...trees)), isRetryable: true, changed: paths };
+      return { error: applyFailure(error, this.#secretTexts(next, ...trees)), isRetryable: true, changed: paths };
     }
 
     const replaced = this.current;
@@ -533,10 +533,14 @@ export class Config<T>
     return states.map((state) => (state === undefined ? {} : this.#validator.treeOf(state)));
   }
 
+  #redact(text: string): string {
+    return maskTexts(text, this.#secretTexts());
+  }
+
   /** A message may quote a secret of the newest state or of the one in effect, before or after the schema's changes. */
-  #redact(text: string, ...more: readonly unknown[]): string {
+  #secretTexts(...more: readonly unknown[]): string[] {
     const trees = this.#treesOf([...this.#sources.newest, ...this.statesInEffect]);
-    return redactText(text, [...trees, this.#accepted, ...more], this.#secrets);
+    return [...trees, this.#accepted, ...more].flatMap((tree) => secretTextsOf(tree, this.#secrets));
   }
 
   /** A schema can move a secret to another path, or build a connection string from it. */

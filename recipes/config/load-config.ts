@@ -14,15 +14,17 @@ import type { ClusterLocation, ConfigSource, ReservedPrefix, SourceImplementatio
  *
  * If the stable release is invalid, the last valid release before it is used. Otherwise, if the cluster does not
  * respond in time or its values are invalid, the `lastGood` file is used until the cluster delivers a valid state.
- * Without that file, an unresponsive source is skipped if it is not `required` and the other sources satisfy the schema.
+ * Without that file, an unresponsive source is skipped if it has `required: false` and the others satisfy the schema.
  * All fallbacks log a warning and are visible in {@link Config.fallback}.
  *
  * @throws {InvalidArgumentError} `schema` or `sources` is missing, or an option is invalid.
- * @throws {ConfigError} `CONFIG_INVALID` if there is no valid configuration to start with. `CONFIG_UNAVAILABLE` if a
- *   source cannot be read, if the cluster rejects the credentials or denies access, or if the cluster is needed and did
- *   not respond within `timeout`.
+ * @throws {ConfigError} `CONFIG_INVALID` if there is no valid configuration to start with, as when a required source
+ *   is empty. `CONFIG_APPLY_FAILED` if there is one, but `apply` has failed for it. `CONFIG_UNAVAILABLE` if a source
+ *   cannot be read, if the cluster rejects the credentials or denies access, or if the cluster is needed and did not
+ *   respond within `timeout`.
  *
  * @example
+ * await client.kv.put("config/app/http/timeoutMs", "500");
  * const config = await loadConfig({
  *   schema: z.object({ http: z.object({ port: z.number(), timeoutMs: z.number() }) }),
  *   sources: [

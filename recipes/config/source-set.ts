@@ -6,10 +6,12 @@ import type { Warn } from "../../sdk/internal/warn.ts";
 import { configChannel } from "../diagnostics.ts";
 import { reasonOf } from "../errors.ts";
 import { isRetryable } from "../internal/waiting.ts";
+import { bothFailed } from "./apply-failure.ts";
 import { groupSources } from "./cluster-source.ts";
 import { ConfigError, type ConfigFallback } from "./config-error.ts";
 import {
   type ConfigSourceState,
+  hasSettings,
   type LiveFeed,
   lacksRequired,
   type Slot,
@@ -32,7 +34,7 @@ export interface Substitute {
   /** Reports that the configuration has started with these states. */
   readonly onApplied?: (secrets: PathPatterns) => ConfigFallback;
   /** Returns the error of `loadConfig` if these states have failed too. */
-  readonly explain?: (failure: ConfigError) => ConfigError;
+  readonly explain?: (failure: ConfigError) => ConfigError | undefined;
 }
 
 interface Listener {
@@ -62,6 +64,8 @@ export class SourceSet {
   /** Orders the reads of the static sources, so that a slow one cannot replace a later one. */
   #reading: Promise<unknown> = Promise.resolve();
   #savedAt = "";
+  /** Whether the `lastGood` file holds other sources, and none of these. */
+  #isLastGoodForeign = false;
   #isReadingSurvivors = false;
 
   constructor(sources: readonly SourceImplementation[], lastGood: string | undefined, listener: Listener) {
@@ -222,7 +226,7 @@ export class SourceSet {
     if (slot !== undefined) yield { states: this.newest.map((state) => state?.fallback ?? state), slot };
     // The values in effect are better than any of the following.
     if (this.#hasStarted) return;
-    if (error.code === "CONFIG_INVALID") yield* this.#startupCandidates(error, signal);
+    if (error.code !== "CONFIG_UNAVAILABLE") yield* this.#startupCandidates(error, signal);
     const hasSurvivors =
       error.code === "CONFIG_UNAVAILABLE" && this.slots.every(({ state, survivor }) => state ?? survivor);
     if (hasSurvivors) yield this.#withSurvivors(error);
@@ -235,12 +239,16 @@ export class SourceSet {
   }
 
   async *#startupCandidates(error: ConfigError, signal: AbortSignal | undefined): AsyncIterable<Substitute> {
+    // There are many candidates, so only a failure that a retry may overcome is worth reporting.
+    const explain = (failure: ConfigError): ConfigError | undefined =>
+      failure.retryable && !error.retryable ? bothFailed(error, "an earlier release", failure) : undefined;
     for (const slot of this.slots) {
       // Earlier values of an empty source were removed on purpose.
       if (slot.state === undefined || lacksRequired(slot.source, slot.state)) continue;
       for await (const candidate of slot.state.startupCandidates?.(signal) ?? []) {
         const states = this.slots.map((other) => (other === slot ? candidate : other.state));
-        yield { states, slot, onApplied: (secrets) => candidate.onApplied(error, secrets, this.#listener.warn) };
+        const onApplied = (secrets: PathPatterns) => candidate.onApplied(error, secrets, this.#listener.warn);
+        yield { states, slot, onApplied, explain };
       }
     }
   }
@@ -254,7 +262,9 @@ export class SourceSet {
       configChannel.publish({ event: "survivor", revision: this.revision, paths: [] });
       return { kind: "survivor", error };
     };
-    return { states: this.slots.map(({ state, survivor }) => state ?? survivor), onApplied };
+    const explain = (failure: ConfigError): ConfigError | undefined =>
+      failure.retryable ? bothFailed(error, "the configuration of a member without a leader", failure) : undefined;
+    return { states: this.slots.map(({ state, survivor }) => state ?? survivor), onApplied, explain };
   }
 
   #withLastGood(error: ConfigError): Substitute {
@@ -263,12 +273,7 @@ export class SourceSet {
       configChannel.publish({ event: "last-good", revision: this.revision, paths: [] });
       return { kind: "lastGood", savedAt: new Date(this.#savedAt), error };
     };
-    const explain = ({ message, issues }: ConfigError): ConfigError => {
-      const text = `${error.message}; the last good configuration is also invalid: ${message}`;
-      // The cluster may still deliver valid values if it is only unavailable.
-      const code = error.code === "CONFIG_UNAVAILABLE" ? error.code : "CONFIG_INVALID";
-      return new ConfigError(code, text, issues, { cause: error, retryable: error.retryable });
-    };
+    const explain = (failure: ConfigError): ConfigError => bothFailed(error, "the last good configuration", failure);
     const states = this.slots.map(({ source, state, saved }) =>
       source.kind === "static" ? state : (saved ?? silence),
     );
@@ -282,7 +287,9 @@ export class SourceSet {
       const missing = this.slots.filter(({ state }) => state === undefined).map(({ source }) => source.name);
       return { kind: "incomplete", missing, error };
     };
-    const explain = ({ message, issues }: ConfigError): ConfigError => {
+    const explain = (failure: ConfigError): ConfigError => {
+      const { code, message, issues } = failure;
+      if (code === "CONFIG_APPLY_FAILED") return bothFailed(error, "the remaining sources", failure);
       const text = `${error.message}; the remaining sources are not sufficient: ${message}`;
       return new ConfigError("CONFIG_UNAVAILABLE", text, issues, { cause: error, retryable: error.retryable });
     };
@@ -326,6 +333,7 @@ export class SourceSet {
       const entry = findSaved(saved, slot.source);
       slot.saved = entry && (await restoreState(entry, slot.source));
     }
+    this.#isLastGoodForeign = saved.sources.length > 0 && this.slots.every((slot) => slot.saved === undefined);
   }
 
   /** Saves the states in effect, unless one of them lacks the cluster's values. */
@@ -347,8 +355,13 @@ export class SourceSet {
         isDocument,
       });
     }
+    // Sources that may be empty record that their own settings were deleted, which would otherwise return in an outage.
+    // They never replace the settings of other sources, as they would after a mistyped name.
+    const isEmpty = this.slots.every(({ source, inEffect }) => source.kind === "static" || !hasSettings(inEffect!));
+    if (isEmpty && this.#isLastGoodForeign) return;
     try {
       await saveLastGood(this.#lastGood, sources);
+      this.#isLastGoodForeign = false;
     } catch (error) {
       this.#listener.warn(`failed to save the last good configuration: ${String(error)}`, error);
     }

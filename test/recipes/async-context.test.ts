@@ -200,7 +200,10 @@ eachTarget(
       const schema = {
         "~standard": { version: 1, vendor: "test", validate: (value: unknown) => ({ value }) },
       } as const;
-      await using config = await api.loadConfig({ schema, sources: [api.clusterSource(client, { key: "config" })] });
+      await using config = await api.loadConfig({
+        schema,
+        sources: [api.clusterSource(client, { key: "config", required: false })],
+      });
       const registry = new api.Registry(client);
       const places: string[] = [];
       const opened = await asEach(async (caller) => {

@@ -114,7 +114,10 @@ for (const fault of ["refuse", "blackhole"] as const) {
       new Registry(client).register({ service: "web", address: "10.0.0.9:80", timeout }),
     ];
     await Promise.all(calls.map((call) => assert.rejects(call, /lost its quorum/)));
-    const config = await loadConfig({ schema, sources: [clusterSource(client, { prefix: "config/" })] });
+    const config = await loadConfig({
+      schema,
+      sources: [clusterSource(client, { prefix: "config/", required: false })],
+    });
     assert.equal(config.fallback?.kind, "incomplete");
     assert.match(config.fallback.error.message, /lost its quorum/);
   });

@@ -73,7 +73,7 @@ test("a configuration validates only the newest state of a backlog", async () =>
     return { value: Object.keys(value as object).length };
   };
   const schema = { "~standard": { version: 1, vendor: "test", validate } } as const;
-  await using config = await loadConfig({ schema, sources: [clusterSource(client, { prefix })] });
+  await using config = await loadConfig({ schema, sources: [clusterSource(client, { prefix, required: false })] });
   const isDelivered = () => client.inspect().watches.every(({ delivered }) => delivered === String(client.revision));
   const puts = Array.from({ length: keyCount }, (_, at) => client.kv.put(`${prefix}${at}`, "1"));
   written = Promise.all(puts).then(() => waitFor("all events are delivered", isDelivered));

@@ -364,7 +364,7 @@ export class ConfigReleases {
    */
   async delete(
     options: CallOptions & {
-      /** Deletes it although instances are running. Only those with a `required` source keep their values. Default: `false`. */
+      /** Deletes it although instances are running. They keep their values, unless their source has `required: false`. Default: `false`. */
       readonly force?: boolean | undefined;
     } = {},
   ): Promise<void> {

@@ -13,7 +13,8 @@ export function deleteConfig(publisher: Publisher, isForced: boolean, options: C
     for (;;) {
       if (snapshot.instanceCount > 0 && !isForced) {
         const cause = `it is in use by ${listIds(snapshot.reports.map(({ id }) => id))}`;
-        const remedy = "stop the instances, or use `force` (--force); only `required` sources then keep their values";
+        const remedy =
+          "stop the instances, or use `force` (--force); they then keep their values, unless they set `required: false`";
         throw publisher.error("FAILED_PRECONDITION", "delete", `${cause}; ${remedy}`);
       }
       if (await store.deleteAll(snapshot)) return;

@@ -10,7 +10,7 @@ import {
   type HealthCheck,
   releaseSource,
 } from "../../../recipes/index.ts";
-import { decodeText, loadConfigWithBackoff, withoutSurvivor } from "../../../recipes/internal.ts";
+import { alwaysRequired, decodeText, loadConfigWithBackoff, withoutSurvivor } from "../../../recipes/internal.ts";
 import type { Client, Logger, StandardSchema } from "../../../sdk/index.ts";
 import type { Command } from "../client/command.ts";
 import { flag } from "../client/command-description.ts";
@@ -69,16 +69,14 @@ function readSource(
   if (unused !== undefined && !(report && kind === "release")) {
     throw badArguments(`--${unused.name} requires --${watchFlag} and --source release`);
   }
-  // A mistyped name or a deletion must not leave the program without its configuration.
-  const required = true;
-  if (kind === "key") return (client) => clusterSource(client, { key: name, required });
-  if (kind === "prefix") return (client) => clusterSource(client, { prefix: name, required });
+  if (kind === "key") return (client) => clusterSource(client, { key: name });
+  if (kind === "prefix") return (client) => clusterSource(client, { prefix: name });
   if (name.endsWith("/")) throw badArguments(`invalid configuration name ${name}: for plain keys, add --source prefix`);
   const instance = flags.string("instance") || undefined;
   const options = { report, instance, check, labels: readLabels(context, "labels"), encryptionKeys };
   // A single render is a step of a script, which must fail rather than continue with older values.
   const allowEarlierRelease = report || watchFlag === "restart";
-  return (client) => releaseSource(client, name, { ...options, allowEarlierRelease, required });
+  return (client) => releaseSource(client, name, { ...options, allowEarlierRelease });
 }
 
 /** Applies the current values and then each change, until the result is closed. */
@@ -97,23 +95,24 @@ async function subscribe(
   });
   const warn = (_: object, message: string): void => context.warn(escapeControls(message));
   const logger: Logger = { debug() {}, info() {}, warn, error: warn };
+  const source = alwaysRequired(createSource(client));
   let failure: unknown;
   // Each retry reloads or restarts a program that works with the previous values, so retries are rare.
   const backoff = { initialMs: 20_000, maxMs: 3_600_000 };
   const config = await loadConfigWithBackoff(backoff, {
     schema: anyValues,
-    sources: [delivery.hasValues ? withoutSurvivor(createSource(client)) : createSource(client)],
+    sources: [delivery.hasValues ? withoutSurvivor(source) : source],
     apply: (values) =>
       delivery.apply(values as ConfigTree).catch((error: unknown) => {
         failure = error;
-        throw error;
+        throw new ConfigError("CONFIG_APPLY_FAILED", (error as Error).message, [], { cause: error });
       }),
     logger,
     signal,
     ...(cacheFile === "" ? {} : { lastGood: cacheFile }),
     ...(isLongRunning ? {} : context.callOptions),
   }).catch((error: unknown) => {
-    // If `apply` failed for another reason than invalid values, report that error and its exit status.
+    // The error of `apply` has the more specific exit status.
     throw failure instanceof CommandError ? failure : error;
   });
   config.on("recovered", () => context.warn("the configuration is valid again"));

@@ -2,14 +2,17 @@
 import { isTree, pathText } from "../../../recipes/config/config-tree.ts";
 import { fold, variableName } from "../../../recipes/config/config-variables.ts";
 import type { ConfigTree } from "../../../recipes/index.ts";
+import { CommandError, exitStatus } from "../client/command-error.ts";
 
 /** Linux's limit for one `NAME=value` string, including its terminator (MAX_ARG_STRLEN). */
 const maxVariableBytes = 128 * 1024;
 
+const invalid = (message: string): CommandError => new CommandError(message, exitStatus.invalidInput);
+
 /**
  * With the prefix `APP_`, `http.timeoutMs` becomes `APP_HTTP__TIMEOUT_MS`. Arrays are JSON, and null is omitted.
  *
- * @throws Error if two paths have the same name, or a value cannot be passed to a program. It contains no values.
+ * @throws CommandError if two paths have the same name, or a value cannot be passed to a program. It contains no values.
  */
 export function toVariables(values: ConfigTree, prefix: string): Record<string, string> {
   const variables = new Map<string, { readonly path: string; readonly text: string }>();
@@ -22,10 +25,10 @@ export function toVariables(values: ConfigTree, prefix: string): Record<string, 
     const [name, path] = [variableName(prefix, segments), pathText(segments)];
     const text = typeof value === "string" ? value : JSON.stringify(value);
     const other = variables.get(name);
-    if (other !== undefined) throw new Error(`${other.path} and ${path} both map to the variable ${name}`);
-    if (text.includes("\0")) throw new Error(`${path} contains a NUL character, which a variable cannot hold`);
+    if (other !== undefined) throw invalid(`${other.path} and ${path} both map to the variable ${name}`);
+    if (text.includes("\0")) throw invalid(`${path} contains a NUL character, which a variable cannot hold`);
     if (Buffer.byteLength(`${name}=${text}`) >= maxVariableBytes) {
-      throw new Error(`${path} exceeds the size limit of a variable, ${maxVariableBytes} bytes`);
+      throw invalid(`${path} exceeds the size limit of a variable, ${maxVariableBytes} bytes`);
     }
     variables.set(name, { path, text });
   };

@@ -467,7 +467,7 @@ const remove = configCommand({
   usage: "<name>",
   summary: "Deletes a configuration and its history",
   details: "This cannot be undone. While instances are running, the command fails with the exit status 7.",
-  flags: [flag.boolean("force", "Delete it although instances are running; only required sources keep their values")],
+  flags: [flag.boolean("force", "Delete it although instances are running; they keep their values by default")],
   async run(context, name) {
     const releases = new ConfigReleases(await context.client(), name, { encryptionKeys: [] });
     await releases.delete({ force: context.flags.boolean("force"), ...context.callOptions });

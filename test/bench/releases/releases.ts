@@ -75,7 +75,11 @@ async function measure(endpoints: string, subscribers: number, runs: number) {
   const subscribe = async (): Promise<void> => {
     const client = await open();
     // Keepalives are rare, so that they do not disturb either measurement.
-    const source = releaseSource(client, name, { instance: `i${clients.push(client)}`, session: { ttl: "1h" } });
+    const source = releaseSource(client, name, {
+      instance: `i${clients.push(client)}`,
+      session: { ttl: "1h" },
+      required: false,
+    });
     (await loadConfig({ schema, sources: [source], timeout: "5m" })).on("change", () => onDelivery());
     const watch = client.watch(bareKey);
     await watch.ready;

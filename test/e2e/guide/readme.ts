@@ -34,9 +34,10 @@ test("the README's first program runs, reloads its greeting, and shuts down grac
   const [, file, command] = /Save this program as `(.+?)`.*? run `(npx tsx .+?)`/.exec(readme)!;
   writeFileSync(join(project, file!), blockWith("connectService("));
 
+  await runIn(repositoryRoot, blockWith("config/greeter/greeting hello"));
   await using greeter = startIn(project, command!);
   await greeter.waitForOutput(blockWith("hello\nwriting"), timeoutMs);
-  await runIn(repositoryRoot, blockWith("config/greeter/greeting"));
+  await runIn(repositoryRoot, blockWith("config/greeter/greeting bonjour"));
   await greeter.waitForOutput(blockWith("the greeting is now bonjour"));
 
   await using client = await connect("http://127.0.0.1:2379");

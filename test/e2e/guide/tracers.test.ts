@@ -43,7 +43,7 @@ const uses = {
   "a waiting election": `await new q.Election(other, "election").campaign("a");
     untilClosed(new q.Election(client, "election").campaign("b"));`,
   configuration: `const schema = { "~standard": { version: 1, vendor: "test", validate: (value) => ({ value }) } };
-    const config = await q.loadConfig({ schema, sources: [q.clusterSource(client, { prefix: "config/" })] });
+    const config = await q.loadConfig({ schema, sources: [q.clusterSource(client, { prefix: "config/", required: false })] });
     config.once("change", () => call("change listener"));
     await client.kv.put("config/a", "1");`,
   "a registration and a resolver": `const registry = new q.Registry(client);

@@ -81,6 +81,7 @@ async function startShop(reader: Reader) {
   await waitFor("the server listens", async () => !firstMember.isRunning || !(await isRefused(2379)), timeoutMs);
   assert(firstMember.isRunning, firstMember.output);
 
+  await reader.run();
   reader.save();
   const prices = reader.start();
   await reader.sees(prices);

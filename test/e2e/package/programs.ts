@@ -48,7 +48,7 @@ const client = await connect(process.env.${endpointVariable});
 const name = "releases/" + process.pid;
 const releases = new ConfigReleases(client, name);
 await releases.publish({ retries: 1 });
-const config = await loadConfig({ schema: z.object({ retries: z.number().max(5) }), sources: [releaseSource(client, name)] });
+const config = await loadConfig({ schema: z.object({ retries: z.number().max(5) }), sources: [releaseSource(client, name, { required: false })] });
 // The instance registers its schema with its first report.
 while ((await releases.status()).instances.length === 0) await new Promise((resolve) => setTimeout(resolve, 20));
 await assert.rejects(releases.publish({ retries: 6 }), /6 is greater than 5/);

@@ -136,13 +136,13 @@ class History {
   async #start(): Promise<void> {
     const { client } = this.#app;
     const live = {
-      "one prefix": [clusterSource(client, { prefix: "p/" })],
-      "two prefixes": ["p/", "q/"].map((prefix) => clusterSource(client, { prefix })),
-      "a document": [clusterSource(client, { key: "document" })],
-      releases: [releaseSource(client, "releases", { report: false })],
+      "one prefix": [clusterSource(client, { prefix: "p/", required: false })],
+      "two prefixes": ["p/", "q/"].map((prefix) => clusterSource(client, { prefix, required: false })),
+      "a document": [clusterSource(client, { key: "document", required: false })],
+      releases: [releaseSource(client, "releases", { report: false, required: false })],
       "overridden keys": [
-        clusterSource(client, { prefix: "below/" }),
-        releaseSource(client, "releases", { report: false }),
+        clusterSource(client, { prefix: "below/", required: false }),
+        releaseSource(client, "releases", { report: false, required: false }),
       ],
     }[this.#layout];
     const sources = [...["X_", "Y_"].map((prefix) => envSource({ prefix, variables: this.#variables })), ...live];
@@ -284,7 +284,7 @@ for (let seed = 0; seed < seedCount; seed++) {
 }
 
 for (const prefixes of [["p/"], ["p/", "q/"]]) {
-  const sourcesOf = (client: Client) => prefixes.map((prefix) => clusterSource(client, { prefix }));
+  const sourcesOf = (client: Client) => prefixes.map((prefix) => clusterSource(client, { prefix, required: false }));
 
   simulate(`an import under ${prefixes.length} prefixes costs bounded work per second`, async ({ connect }) => {
     const client = await connect();
@@ -343,7 +343,7 @@ for (const [kind, sourceOf] of Object.entries(requiredSources)) {
     const [writer, { client, proxy }] = [await connect(), await start()];
     await write(writer, 1);
     // This file has another source, but not the required one.
-    const other = clusterSource(client, { prefix: "other/" });
+    const other = clusterSource(client, { prefix: "other/", required: false });
     await (await loadConfig({ schema, sources: [other], lastGood: "f" })).close();
     proxy.refuse();
     await assert.rejects(load(client, { timeout: 1000 }), { code: "CONFIG_UNAVAILABLE", message: /^no response/ });
@@ -391,7 +391,12 @@ for (const part of ["the schema", "apply"]) {
   simulate(`a start waits for the cluster if ${part} rejects lastGood`, async ({ connect, start }) => {
     using _files = useMemoryFiles();
     const [writer, { client, proxy }] = [await connect(), await start()];
-    const options = { schema, sources: [clusterSource(client, { prefix: "p/" })], lastGood: "f", logger: silent };
+    const options = {
+      schema,
+      sources: [clusterSource(client, { prefix: "p/", required: false })],
+      lastGood: "f",
+      logger: silent,
+    };
     await (await loadConfig(options)).close();
     await writer.kv.put("p/a", "2");
     proxy.refuse();
@@ -411,7 +416,7 @@ simulate("a failing apply is reported once, is never stale, and is not retried a
   let [calls, accepted] = [0, 0];
   const config = await loadConfig({
     schema,
-    sources: [clusterSource(client, { prefix: "p/" })],
+    sources: [clusterSource(client, { prefix: "p/", required: false })],
     logger: silent,
     async apply({ a }) {
       calls++;

@@ -36,7 +36,7 @@ for (const [name, open] of Object.entries(drivers)) {
     const applied: string[] = [];
     await using config = await loadConfig({
       schema,
-      sources: [defaultsSource(defaults), clusterSource(client, { prefix: "config/" })],
+      sources: [defaultsSource(defaults), clusterSource(client, { prefix: "config/", required: false })],
       apply: (next) => void applied.push(open(next.db)),
     });
     assert.equal(open(config.current.db), "key-0");

@@ -148,7 +148,11 @@ eachServer(
       const schema = z.object({ port: z.number() });
       const lastGood = join(dir, `${world.target.name}-auth.json`);
       await (
-        await loadConfig({ schema, sources: [defaultsSource({ port: 1 }), clusterSource(admin, { prefix })], lastGood })
+        await loadConfig({
+          schema,
+          sources: [defaultsSource({ port: 1 }), clusterSource(admin, { prefix, required: false })],
+          lastGood,
+        })
       ).close();
       await admin.auth.users.add("root", "root");
       await admin.auth.users.grantRole("root", "root");
@@ -162,7 +166,7 @@ eachServer(
       ] as const) {
         await using client = await world.connect({ ...login, lazy: true });
         for (const cache of [{}, { lastGood }]) {
-          const sources = [defaultsSource({ port: 1 }), clusterSource(client, { prefix })];
+          const sources = [defaultsSource({ port: 1 }), clusterSource(client, { prefix, required: false })];
           const error = await rejection(loadConfig({ schema, sources, logger, timeout: "1m", ...cache }));
           assert(error instanceof ConfigError && error.code === "CONFIG_UNAVAILABLE", String(error));
           assert.match(error.message, cause);

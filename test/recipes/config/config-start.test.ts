@@ -35,7 +35,7 @@ eachTarget((world) => {
     await waitFor("the client is disconnected", () => cut.client.state !== "connected");
     await using config = await loadConfig({
       schema,
-      sources: [defaultsSource({ port: 80 }), clusterSource(cut.client, { prefix })],
+      sources: [defaultsSource({ port: 80 }), clusterSource(cut.client, { prefix, required: false })],
       lastGood,
       logger,
       timeout: "300ms",
@@ -63,7 +63,7 @@ eachTarget((world) => {
     await cut.proxy.refuse();
     await waitFor("the client is disconnected", () => cut.client.state !== "connected");
     const logger = memoryLogger();
-    const options = { schema, sources: [clusterSource(cut.client, { prefix })], logger };
+    const options = { schema, sources: [clusterSource(cut.client, { prefix, required: false })], logger };
     const error = await rejection(loadConfig({ ...options, timeout: "300ms" }));
     assert(error instanceof ConfigError && error.code === "CONFIG_UNAVAILABLE", String(error));
     assert.match(error.message, /no response from cluster .*127\.0\.0\.1.*not sufficient: port/);

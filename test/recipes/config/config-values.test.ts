@@ -163,7 +163,10 @@ test("file: other text without keys is an error, and `parse` decides what a comm
   const path = join(tempDir(t), "app");
   const load = async (text: string, parse?: (text: string) => unknown): Promise<unknown> => {
     writeFileSync(path, text);
-    await using config = await loadConfig({ schema: anything, sources: [fileSource(path, { parse })] });
+    await using config = await loadConfig({
+      schema: anything,
+      sources: [fileSource(path, { parse, required: false })],
+    });
     return config.current;
   };
   for (const text of ["null", "# a\nb", "/* a", "----", "[]"]) {

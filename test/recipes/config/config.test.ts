@@ -83,7 +83,7 @@ eachTarget((world) => {
     const prefix = world.prefix();
     await using config = await loadConfig({
       schema,
-      sources: [defaultsSource({ http: { port: 1 } }), clusterSource(client, { prefix })],
+      sources: [defaultsSource({ http: { port: 1 } }), clusterSource(client, { prefix, required: false })],
       restartRequired: ["http.port"],
       logger: memoryLogger(),
     });
@@ -129,7 +129,7 @@ eachTarget((world) => {
     const pair = z.object({ a: z.number(), b: z.number() }).refine(({ a, b }) => a === b, "a and b belong together");
     await using config = await loadConfig({
       schema: pair,
-      sources: [defaultsSource({ a: 0, b: 0 }), clusterSource(client, { prefix })],
+      sources: [defaultsSource({ a: 0, b: 0 }), clusterSource(client, { prefix, required: false })],
       logger: memoryLogger(),
     });
     const { rejections, changes } = record(config);
@@ -155,7 +155,7 @@ eachTarget((world) => {
     const logger = memoryLogger();
     await using config = await loadConfig({
       schema,
-      sources: [defaultsSource({ http: { port: 1 } }), clusterSource(client, { prefix })],
+      sources: [defaultsSource({ http: { port: 1 } }), clusterSource(client, { prefix, required: false })],
       logger,
     });
     const { changes, rejections } = record(config);
@@ -214,7 +214,7 @@ eachTarget((world) => {
     };
     await using config = await loadConfig({
       schema: slow,
-      sources: [defaultsSource({ n: -1 }), clusterSource(client, { prefix })],
+      sources: [defaultsSource({ n: -1 }), clusterSource(client, { prefix, required: false })],
       logger: memoryLogger(),
     });
     const seen: number[] = [];
@@ -234,7 +234,7 @@ eachTarget((world) => {
     const key = `${world.prefix()}app`;
     await using config = await loadConfig({
       schema,
-      sources: [defaultsSource({ http: { port: 1 } }), clusterSource(client, { key })],
+      sources: [defaultsSource({ http: { port: 1 } }), clusterSource(client, { key, required: false })],
       logger: memoryLogger(),
     });
     await client.kv.put(key, JSON.stringify({ http: { port: 7 } }));
@@ -254,7 +254,7 @@ eachTarget((world) => {
       schema,
       sources: [
         defaultsSource({ http: { port: 1 }, db: { password: "hunter2-hunter2" } }),
-        clusterSource(client, { prefix }),
+        clusterSource(client, { prefix, required: false }),
       ],
       secrets: ["db.password"],
       logger,
@@ -283,7 +283,7 @@ eachTarget((world) => {
     const prefix = world.prefix();
     const config = await loadConfig({
       schema,
-      sources: [defaultsSource({ http: { port: 1 } }), clusterSource(client, { prefix })],
+      sources: [defaultsSource({ http: { port: 1 } }), clusterSource(client, { prefix, required: false })],
     });
     const port = config.select(({ http }) => http.port);
     const http = config.select((state) => state.http);
@@ -305,7 +305,10 @@ eachTarget((world) => {
   test("close is emitted once, with an error if the client was closed", async () => {
     const client = await world.connect();
     const start = async () => {
-      const sources = [defaultsSource({ http: { port: 1 } }), clusterSource(client, { prefix: world.prefix() })];
+      const sources = [
+        defaultsSource({ http: { port: 1 } }),
+        clusterSource(client, { prefix: world.prefix(), required: false }),
+      ];
       const config = await loadConfig({ schema, sources });
       const events: unknown[] = [];
       config.on("state", (state, previous) => events.push(`${previous} to ${state}`));
@@ -459,7 +462,11 @@ eachTarget((world) => {
     const [prefix, first, second] = [world.prefix(), fresh(), fresh()];
     writeFileSync(first, "http: { port: 1 }");
     writeFileSync(second, "{}");
-    const sources = [fileSource(first), fileSource(second), clusterSource(client, { prefix })];
+    const sources = [
+      fileSource(first, { required: false }),
+      fileSource(second, { required: false }),
+      clusterSource(client, { prefix, required: false }),
+    ];
     await using config = await loadConfig({ schema, sources });
     writeFileSync(first, "http: { port: 2 }");
     writeFileSync(second, "{");
@@ -471,7 +478,7 @@ eachTarget((world) => {
 
   test("a key that the schema does not read causes one warning, however many updates follow", async () => {
     const [client, prefix, logger] = [await world.connect(), world.prefix(), memoryLogger()];
-    const sources = [defaultsSource({ http: { port: 1 } }), clusterSource(client, { prefix })];
+    const sources = [defaultsSource({ http: { port: 1 } }), clusterSource(client, { prefix, required: false })];
     await using config = await loadConfig({ schema, sources, logger });
     for (const [key, value] of Object.entries({ "http/timeoutMS": "5", "http/port": "2", "http.timeoutMs": "5" })) {
       const { revision } = await client.kv.put(prefix + key, value);
@@ -487,7 +494,7 @@ eachTarget((world) => {
     writeFileSync(path, JSON.stringify({ http: { port: 2 } }));
     await using config = await loadConfig({
       schema,
-      sources: [fileSource(path), clusterSource(client, { prefix })],
+      sources: [fileSource(path, { required: false }), clusterSource(client, { prefix, required: false })],
       logger: memoryLogger(),
     });
     writeFileSync(path, JSON.stringify({ http: { port: 3 } }));

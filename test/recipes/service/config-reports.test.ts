@@ -278,7 +278,7 @@ eachTarget((world) => {
     const sources = (own: Client) => [
       defaultsSource({ price: "placeholder" }),
       clusterSource(own, { prefix, required: true }),
-      clusterSource(own, { key: shared }),
+      clusterSource(own, { key: shared, required: false }),
     ];
     const strict = z.strictObject({ ...schema.shape, tokens: z.record(z.string(), z.number()).optional() });
     await using _service = await start(name, sources, { schema: strict, secrets: ["tokens"] });

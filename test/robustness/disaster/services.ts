@@ -37,7 +37,11 @@ export async function startServices(client: Client): Promise<Services> {
   const registry = new Registry(client);
   await registry.register({ service: "web", id: "a", address: "10.0.0.1:80" });
   const resolver = await registry.resolve("api");
-  const config = await loadConfig({ schema, sources: [clusterSource(client, { prefix: "config/" })], timeout: "1m" });
+  const config = await loadConfig({
+    schema,
+    sources: [clusterSource(client, { prefix: "config/", required: false })],
+    timeout: "1m",
+  });
   const collection = client.watchCollection({ prefix: "config/" });
   let shared: string | undefined;
   inBackground(async () => {

@@ -91,7 +91,7 @@ const cases: Record<string, readonly [count: number, run: Operation, cache?: Cas
     async (id) => {
       await using _config = await loadConfig({
         schema: z.object({}),
-        sources: [clusterSource(client, { prefix: `c${id}/` })],
+        sources: [clusterSource(client, { prefix: `c${id}/`, required: false })],
       });
     },
   ],

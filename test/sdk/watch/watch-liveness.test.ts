@@ -148,7 +148,7 @@ simulate("a paused process reports stale data at once, and until it has caught u
   const view = client.watchCollection({ prefix: "app/" });
   const config = await loadConfig({
     schema: z.object({ key: z.string() }),
-    sources: [clusterSource(client, { prefix: "app/" }), clusterSource(client, { prefix: "more/" })],
+    sources: [clusterSource(client, { prefix: "app/" }), clusterSource(client, { prefix: "more/", required: false })],
   });
   const readers = [
     { reader: view, value: () => view.get("app/key")?.value },
@@ -196,7 +196,7 @@ simulate("a configuration is stale while the validation of an update hangs", asy
       .refine(() => validation.promise)
       .optional(),
   });
-  const config = await loadConfig({ schema, sources: [clusterSource(client, { prefix: "app/" })] });
+  const config = await loadConfig({ schema, sources: [clusterSource(client, { prefix: "app/", required: false })] });
   await client.kv.put("app/key", "new");
   await sleep(5000);
   assert(config.staleForMs() >= 5000);

@@ -50,7 +50,8 @@ for (const namespace of ["", "staging/"]) {
       await using service = await connectService({
         name: "shop",
         connection: options,
-        config: (client) => loadConfig({ schema, sources: forms.map((form) => clusterSource(client, form)) }),
+        config: (client) =>
+          loadConfig({ schema, sources: forms.map((form) => clusterSource(client, { required: false, ...form })) }),
       });
       await put("config/shop/price", String(index));
       await put("config/shop", JSON.stringify({ price: index }));

@@ -38,7 +38,7 @@ for (const target of targets()) {
       loadConfig({
         schema,
         logger,
-        sources: [releaseSource(cluster.app, name, { instance, labels: { id: instance } })],
+        sources: [releaseSource(cluster.app, name, { instance, labels: { id: instance }, required: false })],
       });
 
     test("publishes YAML and JSON, shows differences and history, and rolls back", async (t) => {
@@ -189,7 +189,7 @@ for (const target of targets()) {
 
       await using _b = await loadConfig({
         schema: z.object({}),
-        sources: [releaseSource(cluster.app, name, { instance: "b" })],
+        sources: [releaseSource(cluster.app, name, { instance: "b", required: false })],
       });
       const canary = await publish(name, { limit: 13 }, ["--canary-instances=b", "--bake-time=0s"]);
       assert.equal(JSON.parse(canary.stdout).state, "canary");
@@ -321,7 +321,7 @@ for (const target of targets()) {
       const name = "config/unattended";
       await publish(name, { limit: 1 });
       await using _strict = await startInstance(name, "a");
-      const sources = [releaseSource(cluster.app, name, { instance: "b" })];
+      const sources = [releaseSource(cluster.app, name, { instance: "b", required: false })];
       await using lenient = await loadConfig({ schema: z.object({ limit: z.number() }), logger, sources });
       const warned = once(lenient, "warning");
       await json(["set", name, "limit=13", "--wait=false"]);
@@ -389,7 +389,10 @@ for (const target of targets()) {
       const name = "config/wide";
       await publish(name, { limit: 1 });
       const startPod = (instance: string) =>
-        loadConfig({ schema, sources: [releaseSource(cluster.app, name, { instance, labels: { track: "canary" } })] });
+        loadConfig({
+          schema,
+          sources: [releaseSource(cluster.app, name, { instance, labels: { track: "canary" }, required: false })],
+        });
       const first = await startPod("pod-1");
       await using b = await startInstance(name, "b");
       await using c = await startInstance(name, "c");
@@ -434,7 +437,7 @@ for (const target of targets()) {
       await using _a = await loadConfig({
         schema,
         apply: ({ limit }) => (limit === 2 ? resumed : undefined),
-        sources: [releaseSource(cluster.app, name, { instance: "a" })],
+        sources: [releaseSource(cluster.app, name, { instance: "a", required: false })],
       });
       await using b = await startInstance(name, "b");
       await waitForInstances(name, "a 1 applied", "b 1 applied");

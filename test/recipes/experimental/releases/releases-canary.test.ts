@@ -150,7 +150,10 @@ eachTarget((world) => {
       const call = verb === "promote" ? publisher.promote() : publisher.widen({ percent: 100 });
       await assertFails(call, "FAILED_PRECONDITION", /has not been applied by late/).finally(resumed.resolve);
       await using _late = await starting;
-      assert.deepEqual([(await shop.finish()).reason, rest.current.n], ["late rejected it: broken here", 1]);
+      assert.deepEqual(
+        [(await shop.finish()).reason, rest.current.n],
+        ["late rejected it: `apply` failed: broken here", 1],
+      );
     });
   }
 

@@ -311,7 +311,7 @@ eachTarget((world) => {
     const apply = (next: z.infer<typeof schema>): void => assert(!next.isBad, JSON.stringify([password, next.url]));
     await using config = await startWith(schema, client, name, { encryptionKeys }, { apply });
     const { reason } = await shop.publish({ db: { password }, isBad: true }, { wait: true });
-    assert.match(reason ?? "", /rejected it: \["\*\*\*","\*\*\*"\]/);
+    assert.match(reason ?? "", /rejected it: `apply` failed: \["\*\*\*","\*\*\*"\]/);
     assert.equal(JSON.stringify(config), '{"url":"***"}');
   });
 

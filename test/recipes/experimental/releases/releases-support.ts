@@ -36,7 +36,14 @@ export const startWith = <S extends StandardSchema>(
   name: string,
   options: ReleaseSourceOptions = {},
   config: Partial<ConfigOptions<S>> = {},
-) => loadConfig({ schema, sources: [releaseSource(client, name, options)], logger: silent, timeout: "1m", ...config });
+) =>
+  loadConfig({
+    schema,
+    sources: [releaseSource(client, name, { required: false, ...options })],
+    logger: silent,
+    timeout: "1m",
+    ...config,
+  });
 
 /** Client options that run `hook` before each transaction that writes. */
 export const beforeWrite = (hook: () => unknown): Partial<ClientOptions> => ({

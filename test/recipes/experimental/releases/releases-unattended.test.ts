@@ -125,7 +125,7 @@ simulate("a rollback passes over a release that was replaced before it was rejec
     await sleep(200);
     if (breaks) throw new Error("broken");
   };
-  const sources = [releaseSource(await connect(), name, { instance: "a" })];
+  const sources = [releaseSource(await connect(), name, { instance: "a", required: false })];
   const a = await loadConfig({ schema: schemaFor("a"), sources, apply, logger: silent });
   const running = () => [a.current["n"], b.config.current["n"]];
   await shop.publish({ n: 2, breaks: true });
@@ -160,7 +160,7 @@ simulate("close does not wait for an apply callback that hangs", async ({ connec
   const shop = new ConfigReleases(client, name);
   const hang = createDeferred<void>();
   const apply = ({ n }: ConfigTree) => (n === 1 ? hang.promise : undefined);
-  const sources = [releaseSource(client, name)];
+  const sources = [releaseSource(client, name, { required: false })];
   const config = await loadConfig({ schema: schemaFor("a"), sources, apply, logger: silent });
   await shop.publish({ n: 1 });
   await sleep(1000);
@@ -175,7 +175,7 @@ simulate("an apply callback that hangs is reported", async ({ connect }) => {
   const client = await connect();
   const hang = createDeferred<void>();
   const apply = ({ n }: ConfigTree) => (n === 1 ? hang.promise : undefined);
-  const sources = [clusterSource(client, { key: "doc" })];
+  const sources = [clusterSource(client, { key: "doc", required: false })];
   const config = await loadConfig({ schema: schemaFor("a"), sources, apply, logger: silent });
   const warnings: string[] = [];
   config.on("warning", ({ code, message }) => warnings.push(`${code} ${message}`));
@@ -215,7 +215,7 @@ simulate("required sources keep their values when a configuration is deleted, un
   const client = await sim.connect();
   const shop = new ConfigReleases(client, name);
   await shop.publish({ n: 1 });
-  const [a, b] = [await start(await sim.connect(), "a", { required: true }), await start(await sim.connect(), "b")];
+  const [a, b] = [await start(await sim.connect(), "a"), await start(await sim.connect(), "b", { required: false })];
   await client.kv.delete({ prefix: `${name}/` });
   await sleep(1000);
   assert.deepEqual([a.seen, releaseVersions(a.config), a.warnings.length], [[1], { shop: 1 }, 1]);
@@ -263,7 +263,7 @@ simulate("copy rejects the empty release that the rollback of a first release le
   const client = await connect();
   const [staging, production] = [new ConfigReleases(client, name), new ConfigReleases(client, "production")];
   await production.publish({ n: 1 });
-  await start(client, "a");
+  await start(client, "a", { required: false });
   await staging.publish({ n: 2, breaks: "a" }, { wait: true });
   await assertFails(production.copy(staging), "CONFIG_INVALID", /version 2 of the source has no values/);
 });
@@ -275,7 +275,7 @@ simulate("delete needs force while instances run, and deletes only its own keys"
   for (const n of [1, 2]) await shop.publish({ n });
   const nested = new ConfigReleases(client, `${name}/releases/eu`);
   await nested.publish({ n: 9 });
-  const a = await start(client, "a");
+  const a = await start(client, "a", { required: false });
   await assertFails(shop.delete(), "FAILED_PRECONDITION", /in use by a/);
   await shop.delete({ force: true });
   await sleep(1000);
@@ -288,7 +288,7 @@ simulate("delete needs force while instances run, and deletes only its own keys"
 
 simulate("the old value of a secret that is only masked never returns unnoticed", async ({ connect }) => {
   const shop = new ConfigReleases(await connect(), name, { encryptionKeys: [] });
-  const sources = [releaseSource(await connect(), name, { instance: "a", encryptionKeys: [] })];
+  const sources = [releaseSource(await connect(), name, { instance: "a", encryptionKeys: [], required: false })];
   const config = await loadConfig({ schema: schemaFor("a"), sources, secrets: ["password"], logger: silent });
   const warnings: string[] = [];
   config.on("warning", ({ message }) => warnings.push(message));
@@ -322,7 +322,7 @@ simulate("the signal of loadConfig ends the wait for a first apply that hangs", 
     interruption.abort(new Error("interrupted"));
     return createDeferred<void>().promise;
   };
-  const sources = [releaseSource(await connect(), name)];
+  const sources = [releaseSource(await connect(), name, { required: false })];
   const loading = loadConfig({ schema: schemaFor("a"), sources, apply, signal: interruption.signal, logger: silent });
   assert.match(String(await Promise.race([loading.catch(String), sleep(10_000)])), /interrupted/);
 });

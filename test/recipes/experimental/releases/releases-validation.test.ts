@@ -148,7 +148,7 @@ eachServer(
       const variables = { A_STORE__TOKEN: "hunter2" };
       const sources = [
         defaultsSource({ read: { size: 9, idleMs: 5 } }),
-        releaseSource(client, name),
+        releaseSource(client, name, { required: false }),
         envSource({ prefix: "A_", variables }),
       ];
       await using _config = await startWith(schema, client, name, {}, { sources });

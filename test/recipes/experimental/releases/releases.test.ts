@@ -48,7 +48,7 @@ eachTarget((world) => {
     await shop.publish({ n: 1 }, { wait: true });
     const options = { secrets: ["breaks"], canary: { percent: 100 }, wait: true };
     const { state, reason } = await shop.publish({ n: 2, breaks: "hunter22" }, options);
-    assert.deepEqual([state, reason], ["rolledBack", "a rejected it: failed to log in with ***"]);
+    assert.deepEqual([state, reason], ["rolledBack", "a rejected it: `apply` failed: failed to log in with ***"]);
     await shop.publish({ n: 3 }, { wait: true });
     assert.deepEqual(calls, [
       [undefined, 0],

@@ -118,7 +118,10 @@ eachTarget(
       const schema = z.object({ level: z.enum(["info", "debug"]) });
       const config = await loadConfig({
         schema,
-        sources: [defaultsSource({ level: "info" }), clusterSource(client, { prefix: `${prefix}conf/` })],
+        sources: [
+          defaultsSource({ level: "info" }),
+          clusterSource(client, { prefix: `${prefix}conf/`, required: false }),
+        ],
       });
 
       assert.equal(await value('quorate_calls_total{method="etcdserverpb.KV/Put",code="OK"}'), 1);

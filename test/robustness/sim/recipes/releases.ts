@@ -63,7 +63,9 @@ export const config: Workload = (cluster) => {
     };
     await using _config = await loadConfig({
       schema: { "~standard": { version: 1, vendor: "test", validate } } satisfies StandardSchema<ConfigTree>,
-      sources: [releaseSource(app.client, name, { ...app.options, instance, labels: { host: app.host } })],
+      sources: [
+        releaseSource(app.client, name, { ...app.options, instance, labels: { host: app.host }, required: false }),
+      ],
     });
     await app.dwell();
   }
@@ -110,7 +112,7 @@ export const config: Workload = (cluster) => {
   return {
     async run(app) {
       const identity = { instance: app.host, labels: { host: app.host } };
-      const sources = () => [releaseSource(app.client, name, { ...app.options, ...identity })];
+      const sources = () => [releaseSource(app.client, name, { ...app.options, ...identity, required: false })];
       const config = await loadConfig({ schema: schemaFor(app.host), sources: sources() });
       configs.set(app.host, config);
       checkValues(app.host, config.current);

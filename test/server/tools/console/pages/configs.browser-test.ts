@@ -77,7 +77,7 @@ test("creates, edits, withdraws, promotes and restores releases", async () => {
     loadConfig({
       schema,
       logger,
-      sources: [releaseSource(client, name, { instance, encryptionKeys, labels: { id: instance } })],
+      sources: [releaseSource(client, name, { instance, encryptionKeys, labels: { id: instance }, required: false })],
     });
   await using _a = await start("a");
   await using b = await start("b");

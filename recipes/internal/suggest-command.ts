@@ -1,0 +1,17 @@
+// Commands that an error suggests. The user pastes them into a shell that knows nothing of the client's namespace.
+import type { Client } from "../../sdk/index.ts";
+import { shellQuote, shellQuotePositional } from "../../sdk/internal/shell-quote.ts";
+
+/** Returns `quorate COMMAND KEY ARGUMENTS`, for a `key` or name in the namespace of `client`. `command` may end with flags. */
+export function suggestCommand(
+  client: Pick<Client, "namespace">,
+  command: string,
+  key: string,
+  ...args: string[]
+): string {
+  const { namespace } = client;
+  // The flag accepts only a namespace that ends with a slash.
+  const [scope, fullKey] = namespace.endsWith("/") ? [namespace, key] : ["", namespace + key];
+  const flags = namespace === "" ? [] : [`--namespace=${shellQuote(scope)}`];
+  return ["quorate", ...flags, command, shellQuotePositional(fullKey), ...args.map(shellQuote)].join(" ");
+}
