@@ -16,6 +16,7 @@ import type { ReplicaConfig, ReplicaOptions } from "../core/replica/options.ts";
 import { Replica } from "../core/replica/replica.ts";
 import type { ReceivedSnapshot } from "../core/replica/snapshot/snapshotter.ts";
 import type { PeerHandler, Transport } from "../core/replica/transport.ts";
+import { maxSummaryBytesFor } from "../core/state/mvcc/compacted-deletes.ts";
 import { StateMachine, type StateMachineOptions } from "../core/state/state-machine.ts";
 import { type Backend, StorageError, type TableStore } from "../core/storage/backend.ts";
 import { BufferedBackend } from "../core/storage/buffered-backend.ts";
@@ -213,7 +214,7 @@ async function openData(options: MemberCoreOptions, replica: () => Replica) {
   await claimWalDir(disk, dir, walDir, directories);
   const backend: Backend = new BufferedBackend(options.store, clock);
   onOpened(() => backend.close());
-  const machine = new StateMachine(backend, options.commandSteps);
+  const machine = new StateMachine(backend, options.commandSteps, maxSummaryBytesFor(options.config.quotaBytes));
   const bootstrap = bootstrapPositionOf(identity);
   if (identity.initialMembers.length > 0) {
     machine.bootstrap(identity.initialMembers, bootstrap.index, bootstrap.term);

@@ -71,6 +71,9 @@ export const appliers: { readonly [K in Command["kind"]]: Applier<K> } = {
     return applyTxn(machine, command, machine.budget);
   },
   compact(machine, command) {
+    // As in etcd, a client's compaction cancels every watch below its revision, even if a member's has preempted it.
+    if (command.reason === undefined && command.revision <= machine.mvcc.currentRevision)
+      machine.mvcc.compactedDeletes.raiseFloor(command.revision);
     machine.compactions.track(command, () => machine.mvcc.compact(command.revision));
     return done({ kind: "compact", revision: machine.mvcc.currentRevision });
   },

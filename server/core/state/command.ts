@@ -179,6 +179,9 @@ export interface CompactCommand {
   readonly kind: "compact";
   readonly revision: number;
   readonly isPhysical: boolean;
-  /** Why a member proposed the compaction; absent for a client's. It has no effect on the replicated state. */
-  readonly reason?: "retention" | "quota";
+  /**
+   * Why a member proposed the compaction; absent for a client's. It has no effect on the replicated state. `schedule` stands for
+   * etcd's flags for auto-compaction.
+   */
+  readonly reason?: "retention" | "quota" | "schedule";
 }

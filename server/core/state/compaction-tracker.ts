@@ -25,10 +25,12 @@ export class CompactionTracker {
 
   /** Runs `compact`, which applies the command or throws, and records the outcome. */
   track({ revision, reason }: CompactCommand, compact: () => void): void {
-    if (reason === undefined) this.#clientRequests++;
+    // An explicit schedule counts as a client, so members with the default retention treat it as an external compactor.
+    const isClient = reason === undefined || reason === "schedule";
+    if (isClient) this.#clientRequests++;
     compact();
     this.#lastReason = reason;
-    if (reason === undefined) this.#clientRevision = revision;
+    if (isClient) this.#clientRevision = revision;
     else this.#automaticRevision = revision;
   }
 

@@ -201,7 +201,7 @@ export function decodeCompaction(reader: WireReader): CompactCommand {
  * their unknown fields, and every build skips them, so it needs no feature version.
  */
 const reasonField = 1000;
-const compactionReasons = [undefined, "retention", "quota"] as const;
+const compactionReasons = [undefined, "retention", "quota", "schedule"] as const;
 
 /** Encodes a compaction that a member proposes. KV commands are stored in the log in their wire format. */
 export function encodeCompaction({ revision, reason }: CompactCommand): Uint8Array {

@@ -135,17 +135,18 @@ export class StateMachine {
 
   /**
    * Loads the state of the last flush.
+   * @param maxSummaryBytes The size limit of the summary of compacted deletes. It does not affect any outcome.
    * @throws CorruptRecordError
    * @throws FeatureVersionError
    */
-  constructor(backend: Backend, options: StateMachineOptions = defaults) {
+  constructor(backend: Backend, options: StateMachineOptions = defaults, maxSummaryBytes?: number) {
     this.#featureVersion = checkApplicable(readFeatureVersion(backend));
     const position = readPosition(backend);
     this.#backend = backend;
     this.options = options;
     this.#appliedIndex = position.appliedIndex;
     this.#appliedTerm = position.appliedTerm;
-    this.mvcc = new MvccStore(backend, position.mvcc, options.maxEventsKept);
+    this.mvcc = new MvccStore(backend, position.mvcc, options.maxEventsKept, maxSummaryBytes);
     this.revisionLog = this.mvcc.revisionLog;
     this.leases = new LeaseStore(backend, this.mvcc.keySpace);
     this.members = new MemberTable(backend);
@@ -439,6 +440,7 @@ export class StateMachine {
   recordPosition(): void {
     this.quotas.record();
     this.revisionLog.persist();
+    this.mvcc.compactedDeletes.persist(this.mvcc.position);
     writePosition(this.#backend, {
       appliedIndex: this.#appliedIndex,
       appliedTerm: this.#appliedTerm,

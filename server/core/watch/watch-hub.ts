@@ -1,12 +1,13 @@
 // Delivers events to watchers. Synced watchers receive each new revision directly; unsynced watchers replay history
-// until they catch up. A watcher that needs a compacted revision is cancelled with the compact revision, so events are
-// never silently skipped.
+// until they catch up. A watcher that may have lost an event to a compaction is cancelled with the compact revision, so
+// events are never silently skipped.
 import { assert } from "../../lib/assert.ts";
 import { MemoryBudget } from "../../lib/memory-budget.ts";
 import type { Share, WaitableShare } from "../../lib/share.ts";
 import { isEmptyRange, rangeIncludes } from "../state/key-range.ts";
 import type { Event, EventBatch } from "../state/mvcc/events.ts";
 import { ChunkedReplay, type WatcherGroup } from "./chunked-replay.ts";
+import { CompactionChecks, type Verdict } from "./compaction-checks.ts";
 import {
   type Offer,
   QueueMemory,
@@ -70,6 +71,8 @@ export class WatchHub {
   #pin: { readonly floor: number; release(): void } | undefined;
   /** The other unsynced watchers, least recently served first. */
   readonly #behind: Lane = { watchers: new Set(), chunked: undefined };
+  /** The unsynced watchers whose next revision was compacted automatically. */
+  readonly #checks: CompactionChecks;
   /** Counts the replay steps of `#behind`, and the value at which its chunked replay began. */
   #turn = 0;
   #chunkedTurn = 0;
@@ -92,6 +95,7 @@ export class WatchHub {
   ) {
     this.#queueMemory = new QueueMemory(pool);
     this.#source = source;
+    this.#checks = new CompactionChecks(source);
     this.#onWork = onWork;
     this.#limits = limits;
     this.#notifiedRevision = source.currentRevision;
@@ -127,7 +131,7 @@ export class WatchHub {
   }
 
   get #unsyncedCount(): number {
-    return this.#displaced.watchers.size + this.#behind.watchers.size;
+    return this.#displaced.watchers.size + this.#behind.watchers.size + this.#checks.size;
   }
 
   /** @param share The client's share of the memory for queued events. Default: it may take all. */
@@ -350,7 +354,8 @@ export class WatchHub {
 
   /** Replays a batch of history to each lane. Returns whether more work remains. */
   catchUp(): boolean {
-    this.#cancelCompacted();
+    this.#separateCompacted();
+    this.#checks.step((watcher, verdict) => this.#onVerdict(watcher, verdict));
     this.#stepDisplaced();
     this.#stepBehind();
     return this.#unsyncedCount > 0;
@@ -475,22 +480,43 @@ export class WatchHub {
     return Math.min(this.#source.compactRevision, this.#pin?.floor ?? Number.POSITIVE_INFINITY);
   }
 
-  /** Cancels the watchers whose next revision is compacted. */
-  #cancelCompacted(): void {
-    const compactRevision = this.#source.compactRevision;
+  /** Takes the watchers whose next revision is compacted out of the replay, and cancels or checks them. */
+  #separateCompacted(): void {
+    const { compactRevision, compactedDeletes } = this.#source;
     for (const watcher of this.#behind.watchers) {
       if (watcher.nextRevision >= compactRevision) continue;
-      const { id: watchId, stream } = watcher;
       this.#leaveUnsynced(watcher);
+      if (watcher.nextRevision < compactedDeletes.floor) this.#onVerdict(watcher, "lost");
+      else this.#checks.add(watcher);
+    }
+  }
+
+  /** Cancels a watcher whose next revision is compacted, or lets it replay from the first revision that is not. */
+  #onVerdict(watcher: Watcher, verdict: Verdict): void {
+    const { id: watchId, stream, nextRevision } = watcher;
+    const { compactRevision } = this.#source;
+    this.#checks.delete(watcher);
+    if (verdict === "lost") {
       watcher.state = "compacted";
       stream.push({ kind: "canceled", watchId, isCreation: false, revision: 0, reason: "", compactRevision });
+      return;
     }
+    const batch = new WatchedBatch(this.#source, nextRevision, verdict);
+    const offered =
+      verdict.length > 0 ? stream.offer(watcher, batch, [...verdict.keys()], this.#notifiedRevision) : "queued";
+    if (offered !== "queued") {
+      this.#stopAt(watcher, nextRevision, offered);
+      return;
+    }
+    watcher.nextRevision = compactRevision + 1;
+    this.#behind.watchers.add(watcher);
   }
 
   /** Cancels all unsynced watchers. Called when history cannot be read. */
   cancelUnsynced(reason: string): void {
     this.#endDisplacement();
-    for (const watcher of [...this.#behind.watchers]) this.cancel(watcher.stream, watcher.id, reason);
+    for (const watcher of [...this.#behind.watchers, ...this.#checks.watchers])
+      this.cancel(watcher.stream, watcher.id, reason);
   }
 
   /**
@@ -527,6 +553,7 @@ export class WatchHub {
   #leaveUnsynced(watcher: Watcher): void {
     const lane = this.#displaced.watchers.has(watcher) ? this.#displaced : this.#behind;
     lane.watchers.delete(watcher);
+    this.#checks.delete(watcher);
     lane.chunked?.watchers.delete(watcher);
     if (lane.chunked?.watchers.size === 0) endChunked(lane);
     if (lane === this.#displaced && lane.watchers.size === 0) this.#endDisplacement();

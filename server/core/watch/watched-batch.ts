@@ -8,7 +8,17 @@ import type { EventsCharge } from "./events-charge.ts";
 /** The part of the MVCC store that watchers use. */
 export type WatchSource = Pick<
   MvccStore,
-  "currentRevision" | "compactRevision" | "readEvents" | "readEventsOf" | "previousKeyValueOf" | "pin" | "versionAt"
+  | "currentRevision"
+  | "compactRevision"
+  | "readEvents"
+  | "readEventsOf"
+  | "previousKeyValueOf"
+  | "pin"
+  | "versionAt"
+  | "scan"
+  | "generation"
+  | "compactedDeletes"
+  | "summarizeCompacted"
 >;
 
 /** Encoded mvccpb.Event messages of one revision. */

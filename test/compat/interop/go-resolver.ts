@@ -1,5 +1,5 @@
 // etcd's gRPC resolver for Go and the registry must find each other's instances under the default service prefix.
-// The guide's example must survive a compaction, which freezes the resolver alone.
+// The guide's example must survive a client's compaction, which freezes the resolver alone. An automatic one must not.
 import assert from "node:assert/strict";
 import { cpSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -8,7 +8,8 @@ import { type Client, connect } from "../../../sdk/index.ts";
 import { blockWith } from "../../e2e/guide/js-examples.ts";
 import { freePorts } from "../../support/free-ports.ts";
 import { startMisconfigured } from "../../support/misconfigured-instance.ts";
-import type { ServerUnderTest } from "../../support/server-under-test.ts";
+import { untilCompacted } from "../../support/resume-watch.ts";
+import { quorateTarget, type ServerUnderTest } from "../../support/server-under-test.ts";
 import { startBackground } from "./background-program.ts";
 import { endpointsOf, waitWhileRunning } from "./discovery-process.ts";
 import { type HealthServer, startHealthServer } from "./health-server.ts";
@@ -45,6 +46,10 @@ export function prepareGoResolver() {
     await outcomeOf("the guide's example follows a quiet service after a compaction and a restart", () =>
       moveQuietService(example, members[0]!, "follows"),
     ),
+    await outcomeOf("without its timer, it follows after an automatic compaction", async () => {
+      await using member = await quorateTarget().start({ args: ["--history-retention=10s"] });
+      await moveQuietService(withoutTimer, member, "follows", "member");
+    }),
     await outcomeOf("without its timer, it freezes", () => moveQuietService(withoutTimer, members[0]!, "freezes")),
     await outcomeOf("with WithRequireLeader, it freezes", () => moveQuietService(withMetadata, members[0]!, "freezes")),
   ];
@@ -55,6 +60,7 @@ async function moveQuietService(
   program: string,
   member: ServerUnderTest,
   expected: "follows" | "freezes",
+  compactor: "client" | "member" = "client",
 ): Promise<void> {
   await using client = await connect(member.endpoint);
   await using first = await startHealthServer();
@@ -73,7 +79,8 @@ async function moveQuietService(
   const { revision } = await client.kv.put("unrelated", "2");
   // The example calls once a second, so its timer fires twice meanwhile.
   await waitForCalls(first, 22);
-  await client.kv.compact(revision);
+  if (compactor === "client") await client.kv.compact(revision);
+  else await untilCompacted(member.endpoint, revision - 1n);
   await member.restart();
   await listOnly(client, second);
   if (expected === "follows") return await waitForCalls(second, 1);

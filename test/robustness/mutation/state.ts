@@ -76,8 +76,8 @@ export const stateMutants: readonly Mutant[] = [
     name: "state/sweep-takes-last-delete",
     description: "Compaction removes a tombstone at the compact revision.",
     file: "server/core/state/mvcc/mvcc-store.ts",
-    line: 'if (kind === "delete" && main < target)',
-    broken: 'if (kind === "delete" && main <= target)',
+    line: "if (main < target)",
+    broken: "if (main <= target)",
   },
   {
     name: "state/revision-not-recorded",

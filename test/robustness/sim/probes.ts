@@ -33,6 +33,7 @@ export const probes = {
   "lease expired during a partition": "A lease expired during a partition.",
   "lease renewed through a follower": "A follower served a keepalive.",
   "compacted read": "A read failed because its revision was compacted.",
+  "watch survived a compaction": "A watcher that started below the compact revision received an event.",
   "watch cancelled by compaction": "A watcher was ended with the compact revision.",
   "watch went on at another member": "A watch resumed on another member.",
   "watcher resumed over a snapshot": "A member with active watchers installed a snapshot.",

@@ -1,6 +1,5 @@
 // Converts the checker's requests to server commands, as the KV service would, and converts the results back.
 import {
-  CompactionRequest,
   DeleteRangeRequest,
   type RequestOp,
   PutRequest as WirePut,
@@ -19,6 +18,7 @@ import {
   decodePut,
   decodeRange,
   decodeTxn,
+  encodeCompaction,
 } from "../../../server/core/state/request-codec.ts";
 import { WireReader } from "../../../server/lib/wire/wire-reader.ts";
 import type {
@@ -141,7 +141,10 @@ export function toCommand(request: Extract<Request, { kind: "put" | "delete" | "
       return { command: decodeTxn(new WireReader(bytes)), bytes };
     }
     case "compact": {
-      const bytes = CompactionRequest.encode({ revision: BigInt(request.revision), physical: false }).finish();
+      // Simulated members do not compact by themselves, so most of the clients' compactions stand in for theirs.
+      const { revision } = request;
+      const reason = revision % 4 > 0 ? ({ reason: "retention" } as const) : {};
+      const bytes = encodeCompaction({ kind: "compact", revision, isPhysical: false, ...reason });
       return { command: decodeCompaction(new WireReader(bytes)), bytes };
     }
   }

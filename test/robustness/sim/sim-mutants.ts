@@ -94,6 +94,7 @@ const rows: { readonly [name: string]: string | readonly [row: string, favourite
   "state/deletion-misses-overwritten": "K7",
   "watch/full-queue-drops": "W1",
   "watch/compaction-skips": "W1",
+  "watch/compacted-put-unseen": "W1",
   "watch/snapshot-skips": "W2",
   "watch/snapshot-repeats": "W2",
   "watch/future-ignored": "W2",

@@ -76,6 +76,7 @@ export class WatchingClient {
     const responses: { time: number; response: WatchResponse }[] = [];
     this.#chain.push({ name: `${this.#name}.${this.#chain.length}`, request, responses });
     const stream = await this.#create(life, hub, request);
+    const isCompacted = request.startRevision > 0 && request.startRevision < replica.machine.mvcc.compactRevision;
     const wantsLeader = random.below(2) === 0;
     const leaveAt = scheduler.nowMs + (random.below(4) === 0 ? random.next() * 3000 : random.next() * 40_000);
     while (!isOver() && !life.process.isDead && scheduler.nowMs < leaveAt && !this.#isOver) {
@@ -92,6 +93,7 @@ export class WatchingClient {
         const response = toResponse(message);
         if (response !== undefined) responses.push({ time: scheduler.nowMs, response });
         if (response !== undefined) this.#note(response);
+        if (response?.kind === "changes" && isCompacted) this.#world.note("watch survived a compaction");
       }
       if (life.isServing && random.below(20) === 0) life.process.input(0, () => hub.requestProgress(stream));
     }

@@ -203,8 +203,8 @@ export class Maintenance {
    *
    * @throws ReplicaError
    */
-  async compact(revision: number, reason: CompactCommand["reason"]): Promise<void> {
-    const command: CompactCommand = { kind: "compact", revision, isPhysical: false, ...(reason && { reason }) };
+  async compact(revision: number, reason: CompactCommand["reason"] = "schedule"): Promise<void> {
+    const command: CompactCommand = { kind: "compact", revision, isPhysical: false, reason };
     await this.#options.propose(command, encodeCompaction(command));
   }
 

@@ -19,6 +19,7 @@ import type { Backend, Row, RowSpan } from "../../storage/backend.ts";
 import { CorruptRecordError, StateError } from "../errors.ts";
 import type { KeyInterval, KeyRange } from "../key-range.ts";
 import type { Steps, WorkBudget } from "../work-budget.ts";
+import { CompactedDeletes, defaultMaxSummaryBytes } from "./compacted-deletes.ts";
 import { CreateOrderCache } from "./create-order-cache.ts";
 import type { Event, EventBatch } from "./events.ts";
 import { historyKeyOf, KeySpace } from "./key-space.ts";
@@ -53,6 +54,7 @@ export class MvccStore implements ScanSource {
   readonly #maxEventsKept: number;
   readonly keySpace: KeySpace;
   readonly revisionLog: RevisionLog;
+  readonly compactedDeletes: CompactedDeletes;
   readonly pageCounts = new PageCounts();
   readonly createOrder = new CreateOrderCache();
   #currentRevision: number;
@@ -62,6 +64,8 @@ export class MvccStore implements ScanSource {
   /** The target revision of the current sweep, and the event key to resume from (undefined to restart). */
   #sweepTarget = 0;
   #sweepAt: ByteString | undefined;
+  /** {@link summarizeCompacted} has read the events before this key. */
+  #summarizedTo: ByteString = "";
   readonly #writeTxnHost: WriteTxnHost;
   readonly #deletionHost: WriteTxnHost;
   #writeTxn: WriteTxn | undefined;
@@ -69,16 +73,21 @@ export class MvccStore implements ScanSource {
   readonly #pinned = new PinnedRevisions();
   #generation = 0;
 
-  /** @param maxEventsKept Maximum number of events of one revision that are kept in memory or returned at once. */
+  /**
+   * @param maxEventsKept Maximum number of events of one revision that are kept in memory or returned at once.
+   * @param maxSummaryBytes The size limit of {@link compactedDeletes}.
+   */
   constructor(
     backend: Backend,
     position: MvccPosition = initialMvccPosition,
     maxEventsKept = Number.POSITIVE_INFINITY,
+    maxSummaryBytes = defaultMaxSummaryBytes,
   ) {
     this.#maxEventsKept = maxEventsKept;
     this.backend = backend;
     this.keySpace = new KeySpace(backend);
     this.revisionLog = new RevisionLog(backend, this);
+    this.compactedDeletes = new CompactedDeletes(backend, position, maxSummaryBytes);
     this.#currentRevision = position.currentRevision;
     this.#compactRevision = position.compactRevision;
     this.#sweptRevision = position.sweptRevision;
@@ -112,6 +121,8 @@ export class MvccStore implements ScanSource {
     this.#sweepAt = undefined;
     this.keySpace.reload();
     this.revisionLog.reload();
+    this.compactedDeletes.reload(position);
+    this.#summarizedTo = "";
     this.pageCounts.clear();
     this.createOrder.clear();
   }
@@ -473,6 +484,39 @@ export class MvccStore implements ScanSource {
     assert(revision > this.#currentRevision, `cannot skip from revision ${this.#currentRevision} to ${revision}`);
     this.#currentRevision = revision;
     this.#compactRevision = revision;
+    this.compactedDeletes.raiseFloor(revision);
+  }
+
+  /**
+   * Adds the deletes among up to `maxRows` compacted events to {@link compactedDeletes}, ahead of {@link sweep}, which a pin can
+   * delay for long. Returns true once the summary covers all revisions up to the compact revision.
+   * @throws CorruptRecordError
+   */
+  summarizeCompacted(maxRows: number): boolean {
+    const unswept = eventKeyOf(Math.max(this.#sweptRevision, this.compactedDeletes.floor), 0);
+    const from = unswept > this.#summarizedTo ? unswept : this.#summarizedTo;
+    const to = eventKeyOf(this.#compactRevision + 1, 0);
+    if (from >= to) return true;
+    if (!this.compactedDeletes.makeRoom()) return false;
+    const { rows, next } = this.#readEventRows(from, to, maxRows);
+    for (const row of rows) {
+      const { kind, key } = eventOf(row);
+      if (kind === "delete") this.compactedDeletes.add(key, revisionOfEventKey(row.key).main);
+    }
+    this.#summarizedTo = next ?? to;
+    return next === undefined;
+  }
+
+  /** Copies up to `maxRows` events and about 1 MiB from [from, to). `next` is the key of the following one, if there is any. */
+  #readEventRows(from: ByteString, to: ByteString, maxRows: number): { rows: Row[]; next: ByteString | undefined } {
+    const rows: Row[] = [];
+    let bytes = 0;
+    for (const row of this.backend.scan("events", from, to)) {
+      if (rows.length === maxRows || bytes >= maxSweptBytes) return { rows, next: row.key };
+      rows.push(row);
+      bytes += row.value.length;
+    }
+    return { rows, next: undefined };
   }
 
   /**
@@ -484,21 +528,12 @@ export class MvccStore implements ScanSource {
     assert(this.isAtCommandBoundary, "physical compaction started while a command is partially applied");
     const target = this.#pinned.oldestUpTo(this.#compactRevision);
     if (this.#sweptRevision >= target) return true;
+    if (!this.compactedDeletes.makeRoom()) return false;
     // Restart when the target changes, because the delete events at the previous target can now be removed.
     if (target !== this.#sweepTarget) this.#sweepAt = undefined;
     this.#sweepTarget = target;
     const from = this.#sweepAt ?? eventKeyOf(this.#sweptRevision, 0);
-    const rows: Row[] = [];
-    let bytes = 0;
-    let next: ByteString | undefined;
-    for (const row of this.backend.scan("events", from, eventKeyOf(target + 1, 0))) {
-      if (rows.length === maxRows || bytes >= maxSweptBytes) {
-        next = row.key;
-        break;
-      }
-      rows.push(row);
-      bytes += row.value.length;
-    }
+    const { rows, next } = this.#readEventRows(from, eventKeyOf(target + 1, 0), maxRows);
     for (const row of rows) this.#sweepEvent(row, target);
     this.#sweepAt = next;
     const reached = next === undefined ? { main: target + 1, sub: 0 } : revisionOfEventKey(next);
@@ -525,8 +560,10 @@ export class MvccStore implements ScanSource {
       else if (kind === "delete") this.#releasePrefixOf(keyOfKeyValue(keyValue));
       this.backend.remove("events", eventKeyOf(previous.main, previous.sub));
     }
+    if (kind !== "delete") return;
+    this.compactedDeletes.add(keyOfKeyValue(keyValue), main);
     // Keep deletes at the compact revision itself, because a watch may start there.
-    if (kind === "delete" && main < target) this.backend.remove("events", eventKey);
+    if (main < target) this.backend.remove("events", eventKey);
   }
 
   #sweepHistory(key: ByteString, supersededAt: number): void {

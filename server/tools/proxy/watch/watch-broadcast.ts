@@ -32,7 +32,7 @@ export interface WatchBroadcastOptions {
   readonly start: number;
   /** Called when the broadcast advances or ends. */
   readonly onChange: () => void;
-  /** Called after a compaction for each receiver that needs none of the compacted revisions, to attach it elsewhere. */
+  /** Called after a compaction for each receiver that starts later than this broadcast, to attach it elsewhere. */
   readonly onLeft: (receiver: Receiver) => void;
   /** Called when the member accepts the watch. */
   readonly onAllowed: () => void;
@@ -162,9 +162,13 @@ export class WatchBroadcast implements UpstreamWatcher {
     this.receivers.clear();
     this.#isEnded = true;
     this.#options.onChange();
-    for (const receiver of receivers) {
+    // Only the member knows whether a receiver that starts later has missed anything. The latest ones ask first, so that
+    // they do not join another broadcast that may be cancelled for an earlier event.
+    const ownNext = Math.min(compactRevision - 1, (this.#level ?? compactRevision) + 1);
+    const startOf = ({ next }: Receiver): number => (next >= compactRevision ? Number.MAX_SAFE_INTEGER : next);
+    for (const receiver of receivers.sort((a, b) => startOf(b) - startOf(a))) {
       receiver.broadcast = undefined;
-      if (compactRevision > 0 && receiver.next >= compactRevision) this.#options.onLeft(receiver);
+      if (compactRevision > 0 && receiver.next > ownNext) this.#options.onLeft(receiver);
       else receiver.onCanceled(response);
     }
   }

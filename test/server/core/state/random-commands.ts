@@ -187,6 +187,7 @@ export class RandomCommands {
     }
     const newest = this.#chance(10) ? revision + 1 : revision;
     const oldest = Math.max(0, compactRevision - 1);
-    return { kind: "compact", revision: oldest + this.#below(newest - oldest + 1), isPhysical: false };
+    const target = oldest + this.#below(newest - oldest + 1);
+    return { kind: "compact", revision: target, isPhysical: false, ...(target % 4 > 0 && { reason: "retention" }) };
   }
 }

@@ -110,7 +110,7 @@ export class KvRange {
   async #hasSameCountWithoutChecksum(snapshot: Snapshot, revision: bigint): Promise<boolean> {
     const count = await this.#countAt(revision);
     if (count !== undefined) return count === snapshot.count;
-    const oldest = await this.#oldestRevision(revision);
+    const oldest = await this.#oldestRevision(snapshot, revision);
     return oldest !== undefined && (await this.#countAt(oldest)) === snapshot.count;
   }
 
@@ -127,10 +127,14 @@ export class KvRange {
     }
   }
 
-  /** Only a watch reports the compaction revision. Returns `undefined` if it does not do so in time. */
-  async #oldestRevision(compacted: bigint): Promise<bigint | undefined> {
-    const options = { codec: bytesCodec, startRevision: compacted, resync: "error" } as const;
-    await using watch = this.client.watch(this.ranges[0]!, options);
+  /**
+   * Only a watch that has missed an event reports the compaction revision, so this one starts before a compacted put of its key.
+   * Returns `undefined` if it does not do so in time.
+   */
+  async #oldestRevision({ items }: Snapshot, compacted: bigint): Promise<bigint | undefined> {
+    const { keyBytes } = items.find(({ modRevision }) => modRevision === compacted)!;
+    const options = { codec: bytesCodec, startRevision: compacted - 1n, resync: "error" } as const;
+    await using watch = this.client.watch(keyBytes, options);
     try {
       await raceTimeout(this.#clock, readTimeoutMs, watch[Symbol.asyncIterator]().next());
       return undefined;
