@@ -381,6 +381,7 @@ export const flagGroups: readonly FlagGroup[] = [
       ),
       noEffect("client-key-file", "string", "", "Private key file for --client-cert-file.", noOwnCalls),
       used("client-crl-file", "string", "", "Certificate revocation list (CRL) file for client certificates."),
+      used("client-cert-allowed-cn", "list", "", "Common Names allowed in client certificates."),
       used("client-cert-allowed-hostname", "list", "", "Hostnames allowed in client certificates."),
       used("trusted-ca-file", "string", "", "CA bundle for verifying client certificates."),
       used("auto-tls", "boolean", "false", "Generate a self-signed certificate for client connections."),

@@ -32,6 +32,7 @@ const ownPkiFlags = [
   ...["cert-file", "key-file", "trusted-ca-file", "auto-tls"].flatMap((name) => [name, `peer-${name}`]),
   "peer-client-cert-file",
   "peer-client-key-file",
+  "client-cert-allowed-cn",
   "peer-cert-allowed-cn",
 ];
 

@@ -14,6 +14,7 @@ export function resolveTls(table: SettingsTable, side: TlsSide, problems: Proble
   const certFile = table.string(flag("cert-file"));
   const keyFile = table.string(flag("key-file"));
   checkUrls(table, side, certFile !== "" || table.boolean(flag("auto-tls")), problems);
+  checkDemands(table, side, problems);
   const versions = versionsOf(table);
   if (certFile === "" && keyFile === "") {
     if (!table.boolean(flag("auto-tls"))) return undefined;
@@ -88,7 +89,7 @@ function trustOf(
   const isPeer = side === "peer";
   const trustedCaFile = table.string(isPeer ? "peer-trusted-ca-file" : "trusted-ca-file");
   const crlFile = table.string(isPeer ? "peer-crl-file" : "client-crl-file");
-  const allowedCommonNames = isPeer ? table.list("peer-cert-allowed-cn") : [];
+  const allowedCommonNames = table.list(isPeer ? "peer-cert-allowed-cn" : "client-cert-allowed-cn");
   const allowedHostnames = table.list(isPeer ? "peer-cert-allowed-hostname" : "client-cert-allowed-hostname");
   return {
     clientCertAuth: table.boolean(isPeer ? "peer-client-cert-auth" : "client-cert-auth"),
@@ -107,7 +108,8 @@ function callerOf(table: SettingsTable, side: TlsSide): Pick<TlsConfig, "clientC
   return clientCertFile === "" || clientKeyFile === "" ? {} : { clientCertFile, clientKeyFile };
 }
 
-// Warns about TLS settings that are valid but ineffective. They are not errors, because etcd accepts them.
+// TLS settings that are valid but ineffective. etcd accepts them all, so they are warnings, unless the operator has
+// demanded certificates and no listener would ask for one.
 
 /** The TLS-related flag names of one side (client or peer). */
 interface SideFlags {
@@ -119,6 +121,8 @@ interface SideFlags {
   readonly require: readonly string[];
   /** These restrict which certificates are accepted. */
   readonly restrict: readonly string[];
+  /** These have no purpose but to keep callers out, unlike a CA file or a CRL, which may be shared with other programs. */
+  readonly demand: readonly string[];
 }
 
 const sides: { readonly [S in TlsSide]: SideFlags } = {
@@ -128,7 +132,8 @@ const sides: { readonly [S in TlsSide]: SideFlags } = {
     certFile: "cert-file",
     autoTls: "auto-tls",
     require: ["client-cert-auth", "trusted-ca-file"],
-    restrict: ["client-crl-file", "client-cert-allowed-hostname"],
+    restrict: ["client-crl-file", "client-cert-allowed-cn", "client-cert-allowed-hostname"],
+    demand: ["client-cert-auth", "client-cert-allowed-cn", "client-cert-allowed-hostname"],
   },
   peer: {
     listen: ["listen-peer-urls"],
@@ -137,6 +142,7 @@ const sides: { readonly [S in TlsSide]: SideFlags } = {
     autoTls: "peer-auto-tls",
     require: ["peer-client-cert-auth", "peer-trusted-ca-file"],
     restrict: ["peer-crl-file", "peer-cert-allowed-cn", "peer-cert-allowed-hostname"],
+    demand: ["peer-client-cert-auth", "peer-cert-allowed-cn", "peer-cert-allowed-hostname"],
   },
 };
 
@@ -165,6 +171,32 @@ export function plaintextImageDefaults(table: SettingsTable): readonly Setting[]
   });
 }
 
+function hasTlsListener(table: SettingsTable, side: TlsSide): boolean {
+  const names = [...sides[side].listen, ...(side === "client" ? ["listen-metrics-urls"] : [])];
+  return names.some((name) => table.list(name).some(isTlsUrl));
+}
+
+/** Reports a demand for certificates that no listener would enforce. */
+function checkDemands(table: SettingsTable, side: TlsSide, problems: Problem[]): void {
+  const flags = sides[side];
+  const label = enabled(table, flags.demand).join(", ");
+  if (label === "") return;
+  const report = (cause: string, remedy: string): void => {
+    const expected = `a listener that verifies ${side} certificates`;
+    problems.push({
+      label,
+      found: `not enforced, because ${cause}`,
+      expected,
+      suggestion: `${remedy}, or removing ${label}`,
+    });
+  };
+  if (!hasTlsListener(table, side)) report(`no ${side} listener uses TLS`, `https:// in --${flags.listen[0]}`);
+  else if (side === "peer" && table.string(flags.certFile) === "" && table.boolean(flags.autoTls))
+    report("--peer-auto-tls does not verify peers", "--peer-cert-file=FILE --peer-key-file=FILE");
+  else if (enabled(table, flags.require).length === 0)
+    report("certificates are not required", `--${flags.require[1]}=FILE`);
+}
+
 /** Returns one warning for each group of TLS settings that is ineffective on some or all listeners. */
 export function tlsWarnings(table: SettingsTable): readonly string[] {
   return [...warningsOf(table, "client"), ...warningsOf(table, "peer")];
@@ -181,8 +213,7 @@ function warningsOf(table: SettingsTable, side: TlsSide): readonly string[] {
   const required = enabled(table, flags.require);
   const restricted = enabled(table, flags.restrict);
   const plaintext = flags.listen.flatMap((name) => table.list(name)).filter((url) => !isTlsUrl(url));
-  const listen = side === "client" ? [...flags.listen, "listen-metrics-urls"] : flags.listen;
-  if (!listen.some((name) => table.list(name).some(isTlsUrl))) {
+  if (!hasTlsListener(table, side)) {
     warn(
       [...certificate, ...autoTls, ...required, ...restricted],
       `unused, because no ${side} listener uses TLS; serving plaintext on ${plaintext.join(", ")}. ` +

@@ -77,7 +77,7 @@ test("the image does not serve plaintext on all interfaces for a side that has T
     ["", ["http://localhost:2379", "http://0.0.0.0:2380"]],
     ["peer-", ["http://0.0.0.0:2379", "http://localhost:2380"]],
   ] as const) {
-    const args = [`--${prefix}cert-file=c.pem`, `--${prefix}key-file=k.pem`, `--${prefix}client-cert-auth`];
+    const args = [`--${prefix}cert-file=c.pem`, `--${prefix}key-file=k.pem`, `--${prefix}trusted-ca-file=ca.pem`];
     const resolved = await resolveConfig(args, imageEnvironment());
     assert(resolved.kind === "config");
     const { member, warnings } = resolved.config;

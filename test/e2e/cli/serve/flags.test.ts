@@ -54,7 +54,7 @@ test("every etcd flag and feature gate is defined exactly once", () => {
   assert.equal(new Set(all).size, all.length);
   const beside = flagGroups.find(({ title }) => title === "Sidecars")!;
   const own = ["help", "max-feature-version", "memory-budget-bytes", ...beside.flags.map(({ name }) => name)];
-  own.push("pki-dir", "advertise-host", "shared-ca-dir", "tls-san");
+  own.push("pki-dir", "advertise-host", "shared-ca-dir", "tls-san", "client-cert-allowed-cn");
   own.push("join", "token", "token-file", "rejoin-file", "auto-remove-members-after", "moved-members");
   own.push("initial-snapshot", "max-session-ttl", "kubernetes-statefulset");
   own.push("audit-log", "audit-log-writes");

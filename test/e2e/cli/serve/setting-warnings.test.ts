@@ -30,7 +30,7 @@ for (const [title, line, expected] of [
   ["mutual TLS", `${secure} --trusted-ca-file=ca --client-crl-file=crl --listen-metrics-urls=http://127.0.0.1:3`, /^$/],
   ["disabled flags", "--client-cert-auth=false --peer-auto-tls=false", /^$/],
   ["a certificate without a TLS URL", certificate, /^--cert-file: unused, .* plaintext on http:\/\/localhost:2379/],
-  ["peer verification without TLS", "--peer-client-cert-auth", /^--peer-client-cert-auth: unused/],
+  ["a peer CA without TLS", "--peer-trusted-ca-file=ca", /^--peer-trusted-ca-file: unused/],
   [
     "a plaintext URL beside mutual TLS",
     `${certificate} --client-cert-auth ${listen("https://127.0.0.1:1,http://127.0.0.1:1")}`,
