@@ -24,6 +24,7 @@ import {
   readPosition,
 } from "../core/state/meta.ts";
 import { checkKeyAndEventRow, eventCrcBytes, eventHeaderBytes, isPutEventRow } from "../core/state/mvcc/record.ts";
+import { initialRevision } from "../core/state/mvcc/revision.ts";
 import { revisionLogPrefix } from "../core/state/mvcc/revision-log.ts";
 import { decodeQuotaRow, isQuotaRow } from "../core/state/quota/quota-table.ts";
 import { changeHeadBytes, keyLengthAt, valueLengthAt } from "../core/storage/batch-codec.ts";
@@ -68,6 +69,7 @@ export class SnapshotExporter {
   readonly #meta = new Map<ByteString, Uint8Array>();
   readonly #metaReader = { get: (_table: "meta", key: ByteString) => this.#meta.get(key) } as MetaReader;
   readonly #peerUrls: string[] = [];
+  #lastEventRevision = initialRevision;
 
   readonly #converters: { readonly [T in SmallTable]: (key: Buffer, value: Buffer) => void } = {
     meta: (key, value) => {
@@ -94,7 +96,7 @@ export class SnapshotExporter {
   /**
    * @param file Receives the converted rows.
    * @param options.verifiesValues May be false if only the size of the output is used.
-   * @param options.hasExtensions False to write only etcd's buckets, which are all that its hash covers.
+   * @param options.hasExtensions False to write only the store's rows in etcd's buckets, which are all that its hash covers.
    */
   constructor(file: BucketsWriter, { verifiesValues = true, hasExtensions = true } = {}) {
     this.#extensions = hasExtensions ? new ExtensionsWriter(file) : undefined;
@@ -125,6 +127,7 @@ export class SnapshotExporter {
     if (this.#verifiesValues || !isPut) checkKeyAndEventRow(chunk, keyAt, rowAt, end);
     const main = readUint48(chunk, keyAt);
     const sub = readUint32(chunk, keyAt + 6);
+    this.#lastEventRevision = main;
     const keyValueAt = rowAt + eventHeaderBytes;
     if (isPut) this.#events.add(putChangeKey(this.#changeKey, main, sub), chunk, keyValueAt, end - eventCrcBytes);
     else this.#events.add(encodeChangeKey({ main, sub, isDelete: true }), keyOnly(chunk.subarray(keyValueAt, end)));
@@ -151,7 +154,11 @@ export class SnapshotExporter {
     for (const name of bucketNames) this.#file.bucket(name);
     const meta = this.#metaReader;
     const { appliedIndex, appliedTerm, mvcc } = readPosition(meta);
-    const { compactRevision, sweptRevision } = mvcc;
+    const { currentRevision, compactRevision, sweptRevision } = mvcc;
+    // etcdutl takes the revision from the last event, and a bump has none. A tombstone without a key stands in for it. It is
+    // at the compact revision, so it is in no read, key count or HashKV.
+    if (this.#extensions !== undefined && currentRevision > this.#lastEventRevision)
+      this.#events.add(encodeChangeKey({ main: currentRevision, sub: 0, isDelete: true }), Buffer.alloc(0));
     const rows: [name: string, value: Buffer][] = [
       ["consistent_index", encodeNumber(appliedIndex)],
       // If physical compaction is unfinished, the member that restores the file resumes it.

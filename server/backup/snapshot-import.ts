@@ -195,7 +195,7 @@ async function importChanges(
 }
 
 function importChange(history: HistoryImporter, change: ChangeKey, row: FileRow, keyValue: KeyValue): void {
-  // Skip the placeholder row that `etcdutl snapshot restore --bump-revision` writes to record the revision.
+  // Skip the placeholder row with which the exporter and `etcdutl snapshot restore` record a bumped revision.
   if (keyValue.key === "") return;
   if (change.isDelete) {
     history.delete(change, keyValue.key);

@@ -8,7 +8,7 @@ import { compactRevisionOf, decodeChangeKey, keyOfKeyValue } from "./rows.ts";
 export interface FileStatus {
   /** The CRC-32C of all rows in all buckets. It differs between members of a cluster. */
   readonly hash: number;
-  /** The revision of the last event, or 0 if there is none. */
+  /** The revision of the last event or of a later compaction, or 0 if there is neither. */
   readonly revision: number;
   /** The number of keys that exist at that revision. */
   readonly keyCount: number;
@@ -25,7 +25,7 @@ export function statusOf(file: BboltReader): FileStatus {
   let hash = 0;
   const keys = new Set<string>();
   let version = "";
-  let revision = 0;
+  let revision = Math.max(0, compactRevisionOf(file));
   for (const bucket of file.bucketNames) {
     hash = crc32c(Buffer.from(bucket, "latin1"), 0, bucket.length, hash);
     for (const row of file.rows(bucket)) {
@@ -33,7 +33,7 @@ export function statusOf(file: BboltReader): FileStatus {
       if (bucket === "meta" && byteStringFrom(row.key) === "storageVersion") version = row.value.toString();
       if (bucket !== "key") continue;
       const { main, isDelete } = decodeChangeKey(row.key);
-      revision = main;
+      revision = Math.max(revision, main);
       const key = keyOfKeyValue(row.value)?.toString("latin1") ?? "";
       if (isDelete) keys.delete(key);
       else keys.add(key);
