@@ -338,6 +338,24 @@ test("S3 and STS are reached through HTTPS_PROXY unless NO_PROXY lists them, and
   assert.deepEqual(await list(direct, { HTTPS_PROXY: "socks5://c", NO_PROXY: "*", AWS_ENDPOINT_URL_STS: direct }), []);
 });
 
+test("a proxy cannot answer in place of an https S3 server", async (t) => {
+  const body = "<ListBucketResult></ListBucketResult>";
+  let status = 0;
+  const proxy = createServer().on("connect", (_request, socket) => {
+    socket.on("error", () => socket.destroy());
+    socket.end(`HTTP/1.1 ${status} Status\r\nContent-Length: ${body.length}\r\n\r\n${body}`);
+  });
+  await once(proxy.listen(0, "127.0.0.1"), "listening");
+  t.after(() => proxy.close().closeAllConnections());
+  const HTTPS_PROXY = `http://127.0.0.1:${(proxy.address() as AddressInfo).port}`;
+  withEnvironment(t)({ HTTPS_PROXY, AWS_ACCESS_KEY_ID: "key", AWS_SECRET_ACCESS_KEY: "secret" });
+  // An empty listing would let members with empty volumes create an empty cluster.
+  for (status of [203, 200, 201, 206, 299, 302, 403, 404, 503]) {
+    const listing = withLocation("s3://backups?endpoint=https://s3.test", (location) => location.list(t.signal));
+    await assert.rejects(listing, /failed to list the backups/, `status ${status}`);
+  }
+});
+
 test("a plaintext S3 endpoint is reached through HTTP_PROXY", async (t) => {
   const targets: string[] = [];
   const port = await startFront(t, (_url, { url }) => {
