@@ -67,12 +67,14 @@ async function createTokenProvider(settings: TokenSettings, replica: Replica, cl
     file === undefined ? undefined : readFileSync(file);
   // Load the JWT library lazily: it is slow to import and rarely used.
   const { JwtTokens } = await import("./jwt-tokens.ts");
-  return new JwtTokens(replica.machine, clock, {
+  const tokens = new JwtTokens(replica.machine, clock, {
     signMethod,
     ttlMs,
     privateKey: read(privateKeyFile),
     publicKey: read(publicKeyFile),
   });
+  await tokens.proveKeys();
+  return tokens;
 }
 
 // The token provider for `--auth-token=''`. Password login is disabled, so users need client certificates.

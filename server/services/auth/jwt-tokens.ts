@@ -1,7 +1,7 @@
 // JWT auth tokens. Any member or external program with the key can verify them. A token contains the auth revision at
 // which it was issued, so clients must authenticate again after an auth change.
 import { createPrivateKey, createPublicKey, type KeyObject } from "node:crypto";
-import { jwtVerify, SignJWT } from "jose";
+import { errors, jwtVerify, SignJWT } from "jose";
 import type { AuthState } from "../../core/state/auth/authorize.ts";
 import { nameOfText, textOfName, type User } from "../../core/state/auth/user-role-codec.ts";
 import type { Clock } from "../../lib/clock.ts";
@@ -42,6 +42,26 @@ export class JwtTokens implements TokenProvider {
     const { signing, verifying } = readKeys(keys);
     this.#signingKey = signing;
     this.#verifyingKey = verifying;
+  }
+
+  /**
+   * Signs and verifies a token. The library checks the size and curve of a key only when it uses it, which would otherwise
+   * be at the first login.
+   *
+   * @throws Error if a key does not work with the algorithm.
+   */
+  async proveKeys(): Promise<void> {
+    const { signMethod: alg } = this.#keys;
+    const verify = (token: string) => jwtVerify(token, this.#verifyingKey, { algorithms: [alg] });
+    if (this.#signingKey !== undefined) {
+      await verify(await new SignJWT({}).setProtectedHeader({ alg }).sign(this.#signingKey));
+      return;
+    }
+    // Nothing valid can be signed without the private key. A usable public key gets as far as rejecting the signature.
+    const parts = [JSON.stringify({ alg }), "{}", "signature"].map((part) => Buffer.from(part).toString("base64url"));
+    await verify(parts.join(".")).catch((error: unknown) => {
+      if (!(error instanceof errors.JWSSignatureVerificationFailed)) throw error;
+    });
   }
 
   callerOf(token: string): Caller | Promise<Caller> {
