@@ -4,9 +4,14 @@ FROM node:24-bookworm-slim AS build
 WORKDIR /src
 COPY . .
 RUN --mount=type=cache,target=/root/.npm npm run build && rm -rf dist/test
-# Removes the development dependencies except the AWS SDK, which S3 backups need. The versions stay those of the lockfile.
+# Removes the development dependencies except the AWS SDK, which S3 backups need. `npm ci` installs only what the lockfile
+# pins, whereas `npm install NAME` would take the latest release.
 RUN --mount=type=cache,target=/root/.npm npm pkg delete peerDependencies peerDependenciesMeta \
-    && npm install --omit=dev --save-prod --no-audit --no-fund @aws-sdk/client-s3 @aws-sdk/lib-storage
+    && for name in @aws-sdk/client-s3 @aws-sdk/lib-storage; do \
+         npm pkg set "dependencies.$name=$(node -p "require('./package.json').devDependencies['$name']")" \
+         && npm pkg delete "devDependencies.$name" || exit; \
+       done \
+    && npm ci --omit=dev --no-audit --no-fund
 
 FROM node:24-bookworm-slim
 WORKDIR /opt/quorate
