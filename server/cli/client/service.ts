@@ -1,10 +1,10 @@
 // Logging and graceful shutdown for long-running server commands: console, registry serve, gateway and grpc-proxy.
 
-import type { Logger } from "../../lib/logger.ts";
+import { type Logger, MutableLogLevel } from "../../lib/logger.ts";
 import { systemClock } from "../../lib/system/system-clock.ts";
 import { createSystemLogger } from "../../lib/system/system-logger.ts";
 import { notifyReady } from "../serve/notify.ts";
-import { exitBySignal, onStopSignal } from "../serve/signals.ts";
+import { exitBySignal, onStopSignal, reopenLogsOnSignal, switchLevelOnSignal } from "../serve/signals.ts";
 import { CommandError } from "./command-error.ts";
 import type { CommandContext } from "./context.ts";
 
@@ -31,11 +31,18 @@ export async function runService(
   level: "debug" | "info" = "info",
 ): Promise<void> {
   const isTerminal = (io.errors as Partial<NodeJS.WriteStream>).isTTY === true;
+  const logLevel = new MutableLogLevel(level);
   const logger = createSystemLogger({
-    level,
+    get level() {
+      return logLevel.level;
+    },
     format: isTerminal ? "friendly" : "json",
     write: (line) => void io.errors.write(line),
   });
+  const own = logger.child("cli/service");
+  // A signal to a member's unit or process group reaches its sidecars too.
+  switchLevelOnSignal(logLevel, own);
+  reopenLogsOnSignal((message) => own.log("info", message));
   let service: Service;
   try {
     service = await start(logger);
@@ -45,10 +52,10 @@ export async function runService(
     const next = advice[code] === undefined ? "" : `: ${advice[code]}`;
     throw new CommandError(`failed to listen: ${(error as Error).message}${next}`, 1, { cause: error });
   }
-  notifyReady(logger.child("cli/service"));
+  notifyReady(own);
   await new Promise<never>((_, reject) => {
     onStopSignal((signal) => {
-      logger.child("cli/service").log("info", "received signal, stopping", { signal });
+      own.log("info", "received signal, stopping", { signal });
       systemClock.setTimer(maxStopMs + lateMs, () => exitBySignal(signal), { ref: true });
       service.close(maxStopMs).then(() => exitBySignal(signal), reject);
     });

@@ -10,6 +10,7 @@ import type { CommandContext } from "../client/context.ts";
 import { toBytes } from "../client/raw-text.ts";
 import { onStop } from "../client/until-signal.ts";
 import { Mirror } from "../mirror/mirror.ts";
+import { reopenLogsOnSignal } from "../serve/signals.ts";
 
 /** Interval for printing the number of mirrored keys, as in etcdctl. */
 const countIntervalMs = 30_000;
@@ -53,6 +54,7 @@ async function run(context: CommandContext): Promise<void> {
   if (maxOperations < 1) throw badArguments(`invalid --max-txn-ops: expected at least 1, got ${maxOperations}`);
 
   using stop = onStop();
+  reopenLogsOnSignal((message) => context.warn(message));
   // After a restore of the source, the mirror cannot tell which keys to delete at the destination.
   const source = await context.connect(await context.endpoints(), {
     storeReplacedPolicy: "reject",

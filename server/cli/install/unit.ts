@@ -60,6 +60,8 @@ EnvironmentFile=-${localFile}
 ${prepared.join("")}ExecStart=${program.join(" ")} $MEMBER_COMMAND
 SyslogIdentifier=quorate
 Restart=on-failure
+# systemd counts these as clean exits, even if it has not sent them.
+RestartForceExitStatus=SIGHUP SIGINT SIGTERM SIGPIPE
 RestartSec=2s
 # Status 2 is an invalid configuration.
 RestartPreventExitStatus=2
@@ -68,6 +70,8 @@ KillMode=mixed
 TimeoutStopSec=30s
 LimitNOFILE=65536
 OOMScoreAdjust=-900
+# By default, systemd would stop the member when the kernel kills a sidecar.
+OOMPolicy=continue
 
 User=${serviceUser}
 Group=${serviceUser}

@@ -20,7 +20,7 @@ import { notifyReady } from "./notify.ts";
 import { apiVersionOf, resolveConfig, type ServeConfig } from "./resolve-config.ts";
 import { formatProblems } from "./setting.ts";
 import { type SidecarProcess, startSidecars } from "./sidecars.ts";
-import { exitBySignal, killProcess, onStopSignal, switchLevelOnSignal } from "./signals.ts";
+import { exitBySignal, killProcess, onStopSignal, reopenLogsOnSignal, switchLevelOnSignal } from "./signals.ts";
 import type { explainFailure as ExplainFailure } from "./start-failure.ts";
 
 /**
@@ -78,6 +78,7 @@ async function runMember(config: ServeConfig): Promise<number | undefined> {
   });
   const own = logger.child("cli/serve");
   switchLevelOnSignal(logLevel, own);
+  reopenLogsOnSignal((message) => own.log("info", message));
   for (const warning of config.warnings) own.log("warn", warning);
 
   own.log("info", "starting a member", settingsOf(config.member));

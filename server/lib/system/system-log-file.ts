@@ -50,6 +50,14 @@ export interface LogFile {
   close(): void;
 }
 
+/** For each open log file, the function that reopens it. */
+const openFiles = new Set<() => void>();
+
+/** Opens every log file again by its path, after another program has rotated it. Never throws. */
+export function reopenLogFiles(): void {
+  for (const reopen of openFiles) reopen();
+}
+
 /**
  * Opens a file for appending.
  * @param mode The permissions of a new file.
@@ -67,14 +75,25 @@ export function openLogFile(
   // Rotation renames the path, which must not happen to a named pipe or to /dev/stdout.
   const canRotate = !path.startsWith("/dev/") && !lstatSync(path).isFIFO();
   let hasRotationFailed = false;
-  const rotate = (rotation: LogRotation): void => {
-    const backup = renameToBackup(path, rotation);
+  const reopen = (): void => {
     mkdirSync(dirname(path), { recursive: true });
     const previous = descriptor;
     descriptor = openSync(path, "a", mode);
-    sizeBytes = 0;
-    hasRotationFailed = false;
+    sizeBytes = fstatSync(descriptor).size;
     closeSync(previous);
+  };
+  const tryReopen = (): void => {
+    try {
+      reopen();
+    } catch (error) {
+      report(`reopen ${path}`, error);
+    }
+  };
+  if (canRotate) openFiles.add(tryReopen);
+  const rotate = (rotation: LogRotation): void => {
+    const backup = renameToBackup(path, rotation);
+    reopen();
+    hasRotationFailed = false;
     if (backup !== undefined && rotation.compresses)
       compress(backup).catch((error) => report(`compress ${backup}`, error));
     removeOldBackups(path, rotation, report);
@@ -105,7 +124,11 @@ export function openLogFile(
       return false;
     }
   };
-  return { write, close: () => closeSync(descriptor) };
+  const close = (): void => {
+    openFiles.delete(tryReopen);
+    closeSync(descriptor);
+  };
+  return { write, close };
 }
 
 type Report = (action: string, error: unknown) => void;
