@@ -12,6 +12,7 @@ import { maintenanceIntervals } from "../../core/replica/maintenance/maintenance
 import { supportedFeatureVersions } from "../../core/state/feature-version.ts";
 import { type ParsedSite, parseHost, parseOrigin } from "../../lib/foreign-requests.ts";
 import { parseDurationMs } from "../../lib/go-text.ts";
+import { memoryLimitBytes } from "../../lib/system/system-memory-limit.ts";
 import { defaultMemoryBudgetBytes, minMemoryBudgetBytes } from "../../member/memory.ts";
 import type { TokenSettings } from "../../services/auth/auth-components.ts";
 import { type JwtSignMethod, jwtSignMethods } from "../../services/auth/jwt-sign-methods.ts";
@@ -182,8 +183,7 @@ function resolveMember(
     slowApplyMs: table.durationMs("warning-apply-duration") || 100,
     defragmentThresholdMegabytes: table.integer("bootstrap-defrag-threshold-megabytes"),
     quotaBytes: quotaOf(table.integer("quota-backend-bytes")),
-    memoryBudgetBytes:
-      table.integer("memory-budget-bytes") || defaultMemoryBudgetBytes(process.constrainedMemory() ?? 0, totalmem()),
+    memoryBudgetBytes: table.integer("memory-budget-bytes") || defaultMemoryBudgetBytes(memoryLimitBytes(), totalmem()),
     maintenanceIntervals: {
       ...maintenanceIntervals,
       corruptCheckIntervalMs: Math.max(0, table.durationMs("corrupt-check-time")),
