@@ -16,7 +16,7 @@ export interface BackupLedgerOptions {
   readonly logger: Logger;
 }
 
-type Upload = Pick<BackupInfo, "createdAtMs" | "revision">;
+export type Upload = Pick<BackupInfo, "createdAtMs" | "revision">;
 
 /** The setting `backup/last`. */
 interface LastBackup extends Upload {
@@ -85,6 +85,8 @@ export class BackupLedger {
   /** Whether a backup has this cluster's identity, but was saved from a copy of its data directory. */
   #isFromCopy(backup: BackupInfo): boolean {
     if (backup.identity !== this.identity || !this.#options.hasSettings()) return false;
+    // Only a leader's uploads are listed. A copy has a leader too, whose backups reveal it.
+    if (backup.memberId !== undefined) return false;
     const { uploads } = this.#read();
     const [oldest] = uploads;
     if (oldest === undefined) return true;

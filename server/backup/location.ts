@@ -19,6 +19,8 @@ export interface BackupInfo {
   /** Unix time of the snapshot, in milliseconds, rounded down to a second. */
   readonly createdAtMs: number;
   readonly revision: number;
+  /** The member that saved it because its location lacked the leader's backup. Such a backup is not in the ledger. */
+  readonly memberId?: bigint;
 }
 
 export interface StoredBackup extends BackupInfo {
@@ -44,17 +46,20 @@ export class BackupLocationError extends Error {
 
 export const formatIdentity = (identity: bigint): string => identity.toString(16).padStart(16, "0");
 
-/** Returns `quorate-<cluster ID>-<identity>-<UTC time>-r<revision>.db`. */
-export function backupNameOf({ clusterId, identity, createdAtMs, revision }: BackupInfo): string {
+/** Returns `quorate-<cluster ID>-<identity>-<UTC time>[-m<member ID>]-r<revision>.db`. */
+export function backupNameOf({ clusterId, identity, createdAtMs, revision, memberId }: BackupInfo): string {
   const time = new Date(createdAtMs).toISOString().replace(/[-:]|\.\d+/g, "");
-  return `quorate-${clusterId.toString(16)}-${formatIdentity(identity)}-${time}-r${revision}.db`;
+  const member = memberId === undefined ? "" : `-m${memberId.toString(16)}`;
+  return `quorate-${clusterId.toString(16)}-${formatIdentity(identity)}-${time}${member}-r${revision}.db`;
 }
 
 /** Returns undefined unless `name` is exactly what {@link backupNameOf} produces. */
 export function parseBackupName(name: string): BackupInfo | undefined {
-  const match = /^quorate-([0-9a-f]{1,16})-([0-9a-f]{16})-(\d{8}T\d{6}Z)-r(\d{1,15})\.db$/.exec(name);
+  const match = /^quorate-([0-9a-f]{1,16})-([0-9a-f]{16})-(\d{8}T\d{6}Z)(?:-m([0-9a-f]{1,16}))?-r(\d{1,15})\.db$/.exec(
+    name,
+  );
   if (match === null) return undefined;
-  const [, clusterId, identity, time = "", revision] = match;
+  const [, clusterId, identity, time = "", memberId, revision] = match;
   const createdAtMs = Date.parse(time.replace(/^(....)(..)(.....)(..)/, "$1-$2-$3:$4:"));
   if (Number.isNaN(createdAtMs)) return undefined;
   const info = {
@@ -62,6 +67,7 @@ export function parseBackupName(name: string): BackupInfo | undefined {
     identity: BigInt(`0x${identity}`),
     createdAtMs,
     revision: Number(revision),
+    ...(memberId !== undefined && { memberId: BigInt(`0x${memberId}`) }),
   };
   return backupNameOf(info) === name ? info : undefined;
 }

@@ -2,8 +2,17 @@
 import { mkdtempSync, rmSync, statSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { goDuration } from "../lib/go-text.ts";
 import { describeClusters, groupByCluster } from "./clusters.ts";
-import { BackupLocationError, parseLocation, type StoredBackup, splitBackupUrl, withLocation } from "./location.ts";
+import {
+  BackupLocationError,
+  isS3Url,
+  parseBackupName,
+  parseLocation,
+  type StoredBackup,
+  splitBackupUrl,
+  withLocation,
+} from "./location.ts";
 
 export interface RestoreSource extends Disposable {
   /** The path or URL of the chosen snapshot. */
@@ -72,6 +81,18 @@ async function choose(url: string, backups: readonly StoredBackup[], signal: Abo
     `the latest, ${latest.url}, has a lower revision than ${ahead.url}, ` +
       "so it is from a copy of the data directory or from a wrong clock. Name the file to restore",
   );
+}
+
+/** Says how old a snapshot is, since a restore loses all that was written later. Only a backup's name records the time. */
+export function describeAge({ url, path }: RestoreSource, nowMs: number): string {
+  const agoOf = (timeMs: number): string => {
+    const age = goDuration(Math.max(0, Math.round((nowMs - timeMs) / 1000)) * 1e9);
+    return `${age} ago, at ${new Date(timeMs).toISOString().replace(/\.\d+/, "")}`;
+  };
+  const backup = parseBackupName(splitBackupUrl(url).name);
+  if (backup !== undefined) return `The backup was saved ${agoOf(backup.createdAtMs)}.`;
+  if (isS3Url(url)) return "The age of the snapshot is unknown, because it is not named like a scheduled backup.";
+  return `The file was written ${agoOf(statSync(path).mtimeMs)}. If it is a copy, its data is older.`;
 }
 
 function createDownloadDir(): string {

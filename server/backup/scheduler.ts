@@ -1,10 +1,10 @@
-// Saves one verified backup per period and prunes old ones. Every member runs a scheduler, and the leader's is active.
-// See "Scheduled backups" in DESIGN.md.
+// Saves one verified backup per period and prunes old ones. The leader does so for the cluster, and any other member
+// if its location does not get the leader's backups. See "Scheduled backups" in DESIGN.md.
 import type { Clock } from "../lib/clock.ts";
 import type { Logger } from "../lib/logger.ts";
 import type { Metrics } from "../lib/metrics/metrics.ts";
 import { sleep } from "../lib/sleep.ts";
-import { type BackupLedger, isSame } from "./ledger.ts";
+import { type BackupLedger, isSame, type Upload } from "./ledger.ts";
 import {
   type BackupInfo,
   type BackupLocation,
@@ -22,6 +22,7 @@ export interface BackupSchedulerOptions {
   readonly intervalMs: number;
   readonly maxBackups: number;
   readonly clusterId: bigint;
+  readonly memberId: bigint;
   readonly clock: Clock;
   readonly logger: Logger;
   readonly metrics: Metrics;
@@ -42,10 +43,15 @@ const refreshIntervalMs = 60_000;
 const copyDetectionMs = 30 * 60_000;
 /** After an extra backup, the next one waits for this long plus a multiple of the time that it took. */
 const extraPause = { ms: 60_000, durations: 20 } as const;
+/** A member waits this long for the leader's backup of a period before it saves one itself. */
+const leaderGraceMs = 10 * 60_000;
 const minRetryMs = 10_000;
 const maxRetryMs = 10 * 60_000;
 /** An attempt may take one interval, but at least this long. */
 const minTimeoutMs = 60 * 60_000;
+
+type Work = (signal: AbortSignal) => Promise<unknown>;
+const always = (): boolean => true;
 
 class VerificationError extends Error {
   override readonly name = "VerificationError";
@@ -62,6 +68,10 @@ export class BackupScheduler {
   /** Until then, this member may be an undetected copy, with a lower `maxBackups` than the original. */
   #shrinkAtMs = Number.POSITIVE_INFINITY;
   #extraAtMs = Number.NEGATIVE_INFINITY;
+  /** The cluster's last backup at the time when this member's location was known to be as recent. */
+  #matched: Upload | undefined;
+  /** Since when this member has waited for the leader's backup of the current period. */
+  #waitingSinceMs: number | undefined;
   #failures = 0;
   #retryAtMs = Number.NEGATIVE_INFINITY;
   #refreshAtMs = Number.NEGATIVE_INFINITY;
@@ -102,14 +112,29 @@ export class BackupScheduler {
     const { clock, intervalMs, isLeader } = this.#options;
     const { signal } = this.#closed;
     while (!signal.aborted) {
-      if (isLeader() && clock.nowMs() >= this.#retryAtMs && this.#isDue()) await this.#attempt();
-      else if (isLeader() && clock.nowMs() >= this.#refreshAtMs) await this.#refreshBackups();
+      this.#waitingSinceMs = this.#isPeriodDone() ? undefined : (this.#waitingSinceMs ?? clock.nowMs());
+      if (clock.nowMs() >= this.#retryAtMs) {
+        if (isLeader() && this.#isDue()) await this.#attempt(isLeader, (signal) => this.#backUp(signal));
+        else if (this.#isOverdue() || this.#isUnmatched()) await this.#attempt(always, (signal) => this.#match(signal));
+      }
+      if (isLeader() && clock.nowMs() >= this.#refreshAtMs) await this.#refreshBackups();
       await sleep(clock, Math.min(maxCheckIntervalMs, intervalMs / 4), signal);
     }
   }
 
   #isDue(): boolean {
     return !this.#isPeriodDone() || this.#isExtraDue();
+  }
+
+  /** Whether the leader has failed to save this period's backup, or has no location. */
+  #isOverdue(): boolean {
+    return this.#waitingSinceMs !== undefined && this.#options.clock.nowMs() >= this.#waitingSinceMs + leaderGraceMs;
+  }
+
+  /** Whether the cluster has a backup that this member has not yet looked for in its own location. */
+  #isUnmatched(): boolean {
+    const { last } = this.#options.ledger;
+    return last !== undefined && (this.#matched === undefined || !isSame(last, this.#matched));
   }
 
   #isPeriodDone(): boolean {
@@ -137,16 +162,16 @@ export class BackupScheduler {
     return periodsAhead === 0 || periodsAhead === 1;
   }
 
-  /** Runs `work` with a signal that aborts when the time is up, or this member closes or is no longer the leader. */
-  async #whileLeader(timeoutMs: number, work: (signal: AbortSignal) => Promise<unknown>): Promise<void> {
-    const { clock, isLeader } = this.#options;
+  /** Runs `work` with a signal that aborts when the time is up, this member closes, or it loses the role for the work. */
+  async #whileInRole(hasRole: () => boolean, timeoutMs: number, work: Work): Promise<void> {
+    const { clock } = this.#options;
     const abort = new AbortController();
     const signal = AbortSignal.any([abort.signal, this.#closed.signal]);
     const deadlineMs = clock.nowMs() + timeoutMs;
     const watch = async (): Promise<void> => {
-      while (!signal.aborted && isLeader() && clock.nowMs() < deadlineMs)
+      while (!signal.aborted && hasRole() && clock.nowMs() < deadlineMs)
         await sleep(clock, leaderCheckIntervalMs, signal);
-      abort.abort(new Error(isLeader() ? "timed out" : "this member is no longer the leader"));
+      abort.abort(new Error(hasRole() ? "timed out" : "this member is no longer the leader"));
     };
     void watch();
     try {
@@ -158,15 +183,15 @@ export class BackupScheduler {
     }
   }
 
-  async #attempt(): Promise<void> {
-    const { clock, logger, metrics, intervalMs, isLeader } = this.#options;
+  async #attempt(hasRole: () => boolean, work: Work): Promise<void> {
+    const { clock, logger, metrics, intervalMs } = this.#options;
     try {
-      await this.#whileLeader(Math.max(intervalMs, minTimeoutMs), (signal) => this.#backUp(signal));
+      await this.#whileInRole(hasRole, Math.max(intervalMs, minTimeoutMs), work);
       this.#failures = 0;
     } catch (cause) {
       if (this.#closed.signal.aborted) return;
       const error = (cause as Error).message;
-      if (!isLeader()) return logger.log("info", "left the backup to the next leader", { error });
+      if (!hasRole()) return logger.log("info", "left the backup to the next leader", { error });
       const retryMs = Math.min(minRetryMs * 2 ** this.#failures++, maxRetryMs, intervalMs);
       this.#retryAtMs = clock.nowMs() + retryMs;
       metrics.counter("quorate_backup_failures_total").add(1);
@@ -175,9 +200,11 @@ export class BackupScheduler {
   }
 
   async #refreshBackups(): Promise<void> {
-    const { clock, logger, catchUp } = this.#options;
+    const { clock, logger, catchUp, isLeader } = this.#options;
     this.#refreshAtMs = clock.nowMs() + refreshIntervalMs;
-    await this.#whileLeader(refreshIntervalMs, async (signal) => this.#listOwn(await catchUp(), signal)).catch(
+    await this.#whileInRole(isLeader, refreshIntervalMs, async (signal) =>
+      this.#listOwn(await catchUp(), signal),
+    ).catch(
       // If the cause persists, the next backup fails and reports it.
       (error: Error) => logger.log("debug", "failed to check the backup location", { error: error.message }),
     );
@@ -219,19 +246,12 @@ export class BackupScheduler {
   }
 
   async #backUp(signal: AbortSignal): Promise<void> {
-    const { location, ledger, clock, logger, metrics, maxBackups, catchUp, credentialsVersion } = this.#options;
+    const { ledger, clock, catchUp, credentialsVersion } = this.#options;
     const revision = await catchUp();
     if (!this.#isDue()) return;
     const startedMs = clock.nowMs();
     const own = await this.#listOwn(revision, signal);
-    // Delete interrupted uploads first, because they may occupy the space that this one needs.
-    await location
-      .removeIncomplete(ledger.identity, clock.wallMs(), signal)
-      .catch(ignoreMissingDir)
-      .catch((error: Error) => {
-        signal.throwIfAborted();
-        logger.log("warn", "failed to delete incomplete uploads", { error: error.message });
-      });
+    await this.#removeIncomplete(clock.wallMs(), signal);
     // Decided only now, because the period may have ended during the listing.
     const isExtra = this.#isPeriodDone();
     const existing = own.findLast(({ createdAtMs }) => !isExtra && this.#isCurrent(createdAtMs));
@@ -242,22 +262,61 @@ export class BackupScheduler {
     this.#verifiedMs = backup.createdAtMs;
     this.#savedCredentials = credentials;
     await ledger.finish(backup, { credentials, isExtra });
-    // Sort by revision, not by time: backups named by a fast clock would otherwise outlast all newer ones.
-    const others = own.filter((other) => other !== existing).sort((a, b) => a.revision - b.revision);
-    const replaced = others.filter((other) => previous?.isExtra === true && isSame(other, previous));
-    const kept = others.filter((other) => !replaced.includes(other));
-    const limit = startedMs < this.#shrinkAtMs ? Math.max(maxBackups, kept.length) : maxBackups;
-    // `kept` excludes the backup just verified, so a wrong clock cannot get that deleted. An extra one displaces none.
-    const oldest = isExtra ? [] : kept.slice(0, Math.max(0, kept.length + 1 - limit));
+    this.#matched = backup;
+    const others = own.filter((other) => other !== existing).sort(byRevision);
+    const ownExtra = this.#extraAmong(others);
+    const replaced = others.filter((other) =>
+      other.memberId === undefined ? previous?.isExtra === true && isSame(other, previous) : other === ownExtra,
+    );
     const pauseMs = isExtra ? extraPause.ms + extraPause.durations * (clock.nowMs() - startedMs) : 0;
     this.#extraAtMs = clock.nowMs() + pauseMs;
-    await this.#prune([...replaced, ...oldest], signal).catch((error: Error) => {
-      if (signal.aborted) return;
-      // An extra backup that cannot be deleted counts as a regular one, so none is saved until the next period.
-      this.#extraAtMs = Number.POSITIVE_INFINITY;
-      metrics.counter("quorate_backup_failures_total").add(1);
-      logger.log("error", "failed to prune backups; the next backup will retry", { error: error.message });
-    });
+    await this.#prune(others, { replaced, isExtra, startedMs }, signal);
+  }
+
+  /** Saves a backup unless this member's location has one as recent as the cluster's last, or as the period requires. */
+  async #match(signal: AbortSignal): Promise<void> {
+    const { location, ledger, clock, memberId, catchUp } = this.#options;
+    const [{ last, identity }, isOverdue, startedMs] = [ledger, this.#isOverdue(), clock.nowMs()];
+    const listed = (await location.list(signal).catch(ignoreMissingDir)).filter((one) => one.identity === identity);
+    const isRecent = ({ revision, createdAtMs }: BackupInfo): boolean =>
+      isOverdue || last === undefined
+        ? this.#isCurrent(createdAtMs)
+        : revision >= last.revision && createdAtMs >= last.createdAtMs;
+    let backup: BackupInfo | undefined = listed.findLast(isRecent);
+    if (backup === undefined) {
+      const revision = await catchUp();
+      const others = listed.filter((one) => ledger.isOwn(one, revision)).sort(byRevision);
+      // In a shared location, the upload of a slow leader may still be running.
+      await this.#removeIncomplete(isOverdue ? 0 : (last?.createdAtMs ?? 0), signal);
+      // If this clock is slightly behind the leader's, an earlier time would cause another backup after each restart.
+      const minMs = last !== undefined && this.#isCurrent(last.createdAtMs) ? last.createdAtMs : 0;
+      backup = await this.#save(signal, { memberId, minMs });
+      const isExtra = last?.isExtra === true && others.some(({ createdAtMs }) => this.#isCurrent(createdAtMs));
+      const extra = this.#extraAmong(others);
+      await this.#prune(others, { replaced: extra === undefined ? [] : [extra], isExtra, startedMs }, signal);
+    }
+    if (isOverdue) this.#verifiedMs = backup.createdAtMs;
+    this.#matched = last;
+  }
+
+  /** Returns the latest backup if it is the second of its period. The ledger does not say which of a member's are extra. */
+  #extraAmong(sorted: readonly StoredBackup[]): StoredBackup | undefined {
+    const [before, latest] = sorted
+      .slice(-2)
+      .map(({ createdAtMs }) => Math.floor(createdAtMs / this.#options.intervalMs));
+    return latest !== undefined && latest === before ? sorted.at(-1) : undefined;
+  }
+
+  /** Call before an upload, because interrupted ones may occupy the space that it needs. */
+  async #removeIncomplete(beforeMs: number, signal: AbortSignal): Promise<void> {
+    const { location, ledger, logger } = this.#options;
+    await location
+      .removeIncomplete(ledger.identity, beforeMs, signal)
+      .catch(ignoreMissingDir)
+      .catch((error: Error) => {
+        signal.throwIfAborted();
+        logger.log("warn", "failed to delete incomplete uploads", { error: error.message });
+      });
   }
 
   /** Verifies a backup whose writer may have stopped before doing so. Deletes it if it is corrupt. */
@@ -274,15 +333,26 @@ export class BackupScheduler {
     }
   }
 
-  async #save(signal: AbortSignal): Promise<BackupInfo> {
+  /** @param asMember Set for a backup that is not the leader's. */
+  async #save(
+    signal: AbortSignal,
+    asMember?: { readonly memberId: bigint; readonly minMs: number },
+  ): Promise<BackupInfo> {
     const { location, ledger, clusterId, clock, logger, takeSnapshot } = this.#options;
     const startedMs = clock.nowMs();
-    const createdAtMs = Math.floor(clock.wallMs() / 1000) * 1000;
+    const createdAtMs = Math.max(Math.floor(clock.wallMs() / 1000) * 1000, asMember?.minMs ?? 0);
     const snapshot = await takeSnapshot(signal);
-    const backup = { clusterId, identity: ledger.identity, createdAtMs, revision: snapshot.revision };
+    const { revision } = snapshot;
+    const backup = {
+      clusterId,
+      identity: ledger.identity,
+      createdAtMs,
+      revision,
+      ...(asMember && { memberId: asMember.memberId }),
+    };
     // The next leader would mistake an unrecorded upload for a backup from a copy of this cluster, so the first attempt
     // fails. A retry uploads anyway, because a cluster that cannot write still needs its backup.
-    if (!(await ledger.begin(backup)) && this.#failures === 0) {
+    if (asMember === undefined && !(await ledger.begin(backup)) && this.#failures === 0) {
       await snapshot.close();
       throw new Error("the cluster did not record the upload");
     }
@@ -301,18 +371,35 @@ export class BackupScheduler {
     logger.log("info", "saved backup", {
       audit: "backup.save",
       url,
-      revision: backup.revision,
+      revision,
       "size-bytes": snapshot.sizeBytes + digestBytes,
       took: `${Math.round(clock.nowMs() - startedMs)}ms`,
     });
     return backup;
   }
 
-  async #prune(backups: readonly StoredBackup[], signal: AbortSignal): Promise<void> {
-    const { location, logger } = this.#options;
-    for (const backup of backups) {
-      await location.remove(backup, signal);
-      logger.log("info", "pruned backup", { audit: "backup.prune", url: backup.url });
+  /** Deletes `replaced`, and the oldest of `others` that the new backup displaces. An extra one displaces none. */
+  async #prune(
+    others: readonly StoredBackup[],
+    { replaced, isExtra, startedMs }: { replaced: readonly StoredBackup[]; isExtra: boolean; startedMs: number },
+    signal: AbortSignal,
+  ): Promise<void> {
+    const { location, logger, metrics, maxBackups } = this.#options;
+    const kept = others.filter((other) => !replaced.includes(other));
+    const limit = startedMs < this.#shrinkAtMs ? Math.max(maxBackups, kept.length) : maxBackups;
+    // `kept` excludes the backup just verified, so a wrong clock cannot get that deleted.
+    const oldest = isExtra ? [] : kept.slice(0, Math.max(0, kept.length + 1 - limit));
+    try {
+      for (const backup of [...replaced, ...oldest]) {
+        await location.remove(backup, signal);
+        logger.log("info", "pruned backup", { audit: "backup.prune", url: backup.url });
+      }
+    } catch (error) {
+      if (signal.aborted) return;
+      // An extra backup that cannot be deleted counts as a regular one, so none is saved until the next period.
+      this.#extraAtMs = Number.POSITIVE_INFINITY;
+      metrics.counter("quorate_backup_failures_total").add(1);
+      logger.log("error", "failed to prune backups; the next backup will retry", { error: (error as Error).message });
     }
   }
 
@@ -321,6 +408,9 @@ export class BackupScheduler {
     this.#closed.abort();
   }
 }
+
+/** Oldest first. Sorting by time would let backups that a fast clock has named outlast all newer ones. */
+const byRevision = (a: BackupInfo, b: BackupInfo): number => a.revision - b.revision;
 
 /** The first backup creates the directory. */
 function ignoreMissingDir(error: Error): StoredBackup[] {

@@ -79,7 +79,7 @@ export async function restoreInitialSnapshot(
 ): Promise<void> {
   // Imported lazily, because a restore needs LMDB.
   const { RestoreError, readRevision, restoreMember } = await import("./restore.ts");
-  const { openRestoreSource } = await import("../backup/restore-source.ts");
+  const { describeAge, openRestoreSource } = await import("../backup/restore-source.ts");
   const { name, dataDir, maxSessionTtlMs, initialAdvertisePeerUrls: peerUrls } = config;
   const log = logger.child("bootstrap/restore");
   log.log("info", "no member has data; restoring the initial snapshot", { url });
@@ -101,6 +101,7 @@ export async function restoreInitialSnapshot(
     });
     log.log("warn", "restored the initial snapshot", {
       url: source.url,
+      age: describeAge(source, clock.wallMs()),
       revision,
       users: users.map((user) => user.name),
       advice: "Remove --initial-snapshot, and repeat every later deletion of a user, password change and revocation.",

@@ -70,6 +70,7 @@ export async function startScheduledBackups(
     intervalMs: config.intervalMs,
     maxBackups: config.maxBackups,
     clusterId,
+    memberId: replica.memberId,
     clock,
     logger,
     metrics,

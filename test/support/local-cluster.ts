@@ -69,6 +69,9 @@ export interface ClusterLogLine {
   readonly fields: LogFields;
 }
 
+/** The flags of all members, or those of each by its index. */
+type ClusterFlags = readonly string[] | ((index: number) => readonly string[]);
+
 export class LocalCluster implements AsyncDisposable {
   readonly clock = new SkippingClock();
   readonly dir = mkdtempSync(join(tmpdir(), "quorate-cluster-"));
@@ -78,15 +81,15 @@ export class LocalCluster implements AsyncDisposable {
   readonly lines: ClusterLogLine[] = [];
   onLine: (line: ClusterLogLine) => void = () => undefined;
   #specs: readonly MemberSpec[] = [];
-  readonly #flags: readonly string[];
+  readonly #flags: ClusterFlags;
   readonly #env: Partial<Env>;
 
-  private constructor(flags: readonly string[], env: Partial<Env>) {
+  private constructor(flags: ClusterFlags, env: Partial<Env>) {
     this.#flags = flags;
     this.#env = env;
   }
 
-  static async start(size: number, flags: readonly string[] = [], env: Partial<Env> = {}): Promise<LocalCluster> {
+  static async start(size: number, flags: ClusterFlags = [], env: Partial<Env> = {}): Promise<LocalCluster> {
     const cluster = new LocalCluster(flags, env);
     await cluster.#startAll(size);
     return cluster;
@@ -103,7 +106,8 @@ export class LocalCluster implements AsyncDisposable {
 
   /** Starts a stopped member. `flags` replaces the flags of the cluster. */
   async start(index: number, flags = this.#flags): Promise<void> {
-    const resolved = await resolveConfig([...memberFlags(this.#specs[index]!), ...flags], {});
+    const own = typeof flags === "function" ? flags(index) : flags;
+    const resolved = await resolveConfig([...memberFlags(this.#specs[index]!), ...own], {});
     assert(resolved.kind === "config", JSON.stringify(resolved));
     const logger: Logger = {
       log: (_level, message, fields = {}) => {

@@ -90,7 +90,7 @@ const restore: Command = {
     const member = await memberOf(context);
     const recovery = recoveryOf(context, member.dataDir);
     const { RestoreError, restoreMember } = await import("../../bootstrap/restore.ts");
-    const { openRestoreSource } = await import("../../backup/restore-source.ts");
+    const { describeAge, openRestoreSource } = await import("../../backup/restore-source.ts");
     const { BackupLocationError } = await import("../../backup/location.ts");
     using stop = onStop();
     const progress = context.progressBar("restoring");
@@ -121,6 +121,7 @@ const restore: Command = {
       });
       progress.clear();
       context.warn(`Restored ${source.url} at revision ${result.revision} into ${member.dataDir}.`);
+      context.warn(describeAge(source, systemClock.wallMs()));
       await printNextSteps(context, member, result, recovery !== undefined);
     } catch (cause) {
       progress.clear();

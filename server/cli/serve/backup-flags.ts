@@ -4,7 +4,7 @@ import type { BackupConfig } from "../../config.ts";
 import { shellQuote } from "../../lib/shell-quote.ts";
 import { flagsByName } from "./flags-table.ts";
 
-/** The leader takes the backups, so every member needs these flags. A location contains no credentials. */
+/** Any member may save a backup, so each needs these flags. A location contains no credentials. */
 export function backupFlags(backup: BackupConfig | BackupSettings | undefined): string {
   if (backup === undefined) return "";
   const { location, maxBackups } = backup;

@@ -355,7 +355,7 @@ export const descriptions: { readonly [name: string]: Description } = {
   quorate_backup_interval_seconds: { kind: "gauge", help: "Time between scheduled backups; 0 if they are disabled." },
   quorate_backup_consecutive_failures: {
     kind: "gauge",
-    help: "Scheduled backups that have failed on this member since its last success. Only the leader's value is current.",
+    help: "Scheduled backups that have failed on this member since its last success.",
   },
   quorate_backup_foreign_files: {
     kind: "gauge",

@@ -241,9 +241,9 @@ export const messagesZh = {
   "backup.failing":
     "{member} 上的定时备份失败。请确保其 --backup-location 可写；日志行 'failed to save backup' 给出了原因。在此之前，可用此命令在本机保存备份。",
   "backup.stale":
-    "已有 {ageSeconds}没有成功的备份，而备份间隔为 {intervalSeconds}。备份由领导者执行，因此请在每个成员上设置 --backup-location。在此之前，可用此命令在本机保存备份。",
+    "已有 {ageSeconds}没有成功的备份，而备份间隔为 {intervalSeconds}。备份首先由领导者执行，因此请在每个成员上设置 --backup-location。在此之前，可用此命令在本机保存备份。",
   "backup.partial":
-    "{member} 未设置 --backup-location，而其他成员已设置。它担任领导者期间备份会停止，请使用该参数重启它。",
+    "{member} 未设置 --backup-location，而其他成员已设置。它担任领导者期间备份会延迟，请使用该参数重启它。",
   "backup.foreign":
     "备份位置中有并非由本集群保存的备份（{count} 个）。它们不会被清理，恢复时必须指定文件。请为每个集群设置各自的 --backup-location，并归档恢复快照或强制启动之前的文件；quorate snapshot list 可列出它们。",
   "backup.noCas":

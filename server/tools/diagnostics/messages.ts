@@ -272,9 +272,9 @@ export const texts = {
   "backup.failing":
     "Scheduled backups are failing on {member}. Make its --backup-location writable; the log line 'failed to save backup' gives the cause. Until then, this command saves a backup here.",
   "backup.stale":
-    "No backup has succeeded for {ageSeconds}, although one is due every {intervalSeconds}. The leader takes the backups, so set --backup-location on every member. Until then, this command saves a backup here.",
+    "No backup has succeeded for {ageSeconds}, although one is due every {intervalSeconds}. The leader saves each backup first, so set --backup-location on every member. Until then, this command saves a backup here.",
   "backup.partial":
-    "{member} has no --backup-location, although other members do. Backups stop while it is the leader, so restart it with that flag.",
+    "{member} has no --backup-location, although other members do. Backups are late while it is the leader, so restart it with that flag.",
   "backup.foreign":
     "The backup location holds backups that this cluster did not save ({count}). They are never pruned, and a restore has to name its file. Give each cluster its own --backup-location, and archive the files from before a restore or a forced start; quorate snapshot list shows them.",
   "backup.noCas":

@@ -1,8 +1,17 @@
 // Scheduled backups of real clusters, to a directory.
 import assert from "node:assert/strict";
-import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import {
+  copyFileSync,
+  existsSync,
+  mkdirSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  utimesSync,
+  writeFileSync,
+} from "node:fs";
 import { join } from "node:path";
-import { test } from "node:test";
+import { type TestContext, test } from "node:test";
 import { connect } from "../../../sdk/index.ts";
 import { DirectoryStore } from "../../../server/backup/directory-store.ts";
 import { backupNameOf, parseBackupName } from "../../../server/backup/location.ts";
@@ -115,7 +124,7 @@ test("a simulated year saves one backup per period and prunes only the cluster's
   ]);
   assert.equal(restored.status, 0, restored.stderr);
 
-  // The next leader may not see the previous leader's directory.
+  // The cluster remembers that the period is done, even if an operator moves its backup away.
   rmSync(listed.url);
   await moveLeader(cluster);
   await settle(cluster);
@@ -126,6 +135,91 @@ test("a simulated year saves one backup per period and prunes only the cluster's
     const ageMs = 1000 * (await cluster.metric(index, "quorate_backup_age_seconds"));
     assert(ageMs >= intervalMs / 2 && ageMs < intervalMs, `age ${ageMs}`);
     assert.equal(await cluster.metric(index, "quorate_backup_interval_seconds"), intervalMs / 1000);
+  }
+});
+
+/** Starts three members, each with a backup directory that the others cannot see. */
+async function startWithLocalDisks(t: TestContext) {
+  const dirs = [0, 1, 2].map(() => join(tempDir(t), "backups"));
+  const flagsOf = (index: number): string[] => [`--backup-location=${dirs[index]}`, centuryFlag, "--max-backups=2"];
+  const cluster = await LocalCluster.start(3, flagsOf);
+  const backupsOf = (index: number) =>
+    (existsSync(dirs[index]!) ? readdirSync(dirs[index]!).sort() : []).flatMap((name) => parseBackupName(name) ?? []);
+  return { cluster, dirs, backupsOf };
+}
+
+test("every member's own directory has the recent backups, whoever leads", async (t) => {
+  const { cluster, dirs, backupsOf } = await startWithLocalDisks(t);
+  await using _ = cluster;
+  await using client = await connect({ endpoints: cluster.endpoints, requestTimeout: "60s" });
+  const untilAll = (what: string, expected: (index: number) => boolean) =>
+    checkUntil(cluster, what, () => [0, 1, 2].every(expected));
+  const revisionsOf = (index: number): string => `${backupsOf(index).map(({ revision }) => revision)}`;
+  await untilAll("each has a backup", (index) => revisionsOf(index) === "1");
+  for (const revision of [2, 3, 4]) {
+    await settle(cluster);
+    await client.kv.put(`key${revision}`, "value");
+    cluster.clock.skipWall(100 * 365 * dayMs);
+    await untilAll("each has the last two", (index) => revisionsOf(index) === `${revision - 1},${revision}`);
+    await settle(cluster);
+    await moveLeader(cluster);
+  }
+  // Extra backups replace each other, and no regular one.
+  for (const user of ["first-user", "second-user"]) {
+    await client.auth.users.add(user, undefined);
+    cluster.clock.skip(3_600_000);
+    const hasUser = (index: number): boolean =>
+      readFileSync(join(dirs[index]!, backupNameOf(backupsOf(index).at(-1)!))).includes(user);
+    await untilAll("each has the extra backup", (index) => revisionsOf(index) === "3,4,4" && hasUser(index));
+    await settle(cluster);
+    await moveLeader(cluster);
+  }
+  const count = saved(cluster).length;
+  await cluster.stop(0);
+  await cluster.start(0);
+  await settle(cluster);
+  assert.equal(saved(cluster).length, count);
+  assert.deepEqual(
+    cluster.lines.filter(({ message }) => /new identity|another cluster/.test(message)),
+    [],
+  );
+  for (const dir of dirs) {
+    const { stderr } = await runInProcess(["snapshot", "restore", dir, "--exact", `--data-dir=${tempDir(t)}/data`]);
+    assert.match(stderr, /at revision 4 into .*\nThe backup was saved \S+ ago, at /);
+  }
+});
+
+test("the other members save backups while the leader cannot, and doctor reports any member that fails", async (t) => {
+  const { cluster, dirs, backupsOf } = await startWithLocalDisks(t);
+  await using _ = cluster;
+  await checkUntil(cluster, "each has a backup", () => [0, 1, 2].every((index) => backupsOf(index).length === 1));
+  await settle(cluster);
+  const leader = await cluster.leader();
+  const others = [0, 1, 2].filter((index) => index !== leader);
+  rmSync(dirs[leader]!, { recursive: true });
+  writeFileSync(dirs[leader]!, "not a directory");
+  cluster.clock.skipWall(100 * 365 * dayMs);
+  await settle(cluster);
+  cluster.clock.skip(10 * 60_000);
+  await checkUntil(cluster, "the others save", () => others.every((index) => backupsOf(index).length === 2));
+  await moveLeader(cluster);
+  await checkUntil(cluster, "doctor reports the former leader", async () =>
+    (await runInProcess(["doctor", `--endpoints=${cluster.endpoints}`])).stdout.includes("backup.failing"),
+  );
+});
+
+test("a restore says how old its backup or file is", async (t) => {
+  const dir = tempDir(t);
+  await using cluster = await LocalCluster.start(1, [`--backup-location=${dir}`, centuryFlag]);
+  await settle(cluster);
+  const [name] = readdirSync(dir) as [string];
+  const oldMs = Math.floor(Date.now() / 1000) * 1000 - 2 * dayMs;
+  const [backup, manual] = [join(dir, backupNameOf({ ...parseBackupName(name)!, createdAtMs: oldMs })), `${dir}/a.db`];
+  for (const path of [backup, manual]) {
+    copyFileSync(join(dir, name), path);
+    if (path === manual) utimesSync(path, oldMs / 1000, oldMs / 1000);
+    const { stderr } = await runInProcess(["snapshot", "restore", path, "--exact", `--data-dir=${tempDir(t)}/data`]);
+    assert.match(stderr, /was (saved|written) 48h\dm\d+s ago/);
   }
 });
 

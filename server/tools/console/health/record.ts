@@ -107,12 +107,12 @@ export class HealthRecord {
 }
 
 function backupsOf({ members }: ClusterReport): Overview["backups"] {
-  const all = members.flatMap(({ isLeader, metrics }) => (metrics?.backups ? [{ isLeader, ...metrics.backups }] : []));
+  const all = members.flatMap(({ metrics }) => metrics?.backups ?? []);
   if (all.length === 0) return undefined;
   return {
     ageMs: Math.round(Math.min(...all.map(({ ageSeconds }) => ageSeconds)) * 1000),
     intervalMs: Math.max(...all.map(({ intervalSeconds }) => intervalSeconds)) * 1000,
-    isFailing: all.some(({ isLeader, failures }) => isLeader && failures > 0),
+    isFailing: all.some(({ failures }) => failures > 0),
   };
 }
 

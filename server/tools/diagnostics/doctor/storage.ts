@@ -157,8 +157,7 @@ export function checkBackups({ report }: CheckContext): readonly Finding[] {
   const intervalSeconds = Math.max(...members.map((one) => one.intervalSeconds));
   const source = report.members.find(({ status, isLeader }) => isLeader && status !== undefined);
   const advice = source && snapshotCommand(report, source);
-  // Only the leader takes backups, so the failures of a former leader are obsolete.
-  const failing = members.find(({ member, failures }) => member.isLeader && failures > 0);
+  const failing = members.find(({ failures }) => failures > 0);
   if (failing !== undefined) return [finding("problem", "backup.failing", { member: nameOf(failing.member) }, advice)];
   if (ageSeconds > 2 * intervalSeconds)
     return [finding("problem", "backup.stale", { ageSeconds, intervalSeconds }, advice)];
