@@ -5,7 +5,7 @@ import type { RangeOperation } from "./command.ts";
 import { StateReplacedError } from "./errors.ts";
 import { IncrementalRead } from "./incremental-read.ts";
 import type { KeyInterval } from "./key-range.ts";
-import { type CreateOrderCache, cachedBytesOf, sliceByCreation } from "./mvcc/create-order-cache.ts";
+import { type CreateOrderCache, cachedBytesOf, countCreated, sliceByCreation } from "./mvcc/create-order-cache.ts";
 import { encodeKeyValue, keyValueLength, withoutValue } from "./mvcc/key-value.ts";
 import { KeyValueBlocks, type KeyValueList, sizeBytesOf } from "./mvcc/key-value-blocks.ts";
 import type { MvccStore } from "./mvcc/mvcc-store.ts";
@@ -155,14 +155,14 @@ export class RangeRead {
 
   /** Reads from the cache if possible. Otherwise scans the range, and caches it if it is not too large. */
   *#readQueue(range: KeyInterval, scan: RangeScan, keyValues: KeyValueBlocks, budget: WorkBudget): Steps<RangeResult> {
-    const cached = this.#cache?.find(range);
+    const cached = this.#cache?.find(range, this.#revision);
     if (cached !== undefined) {
       const { maxCreateRevision, limit, sortOrder } = this.#operation;
       // Writes between the steps change `cached`.
-      const count = cached.length;
+      const count = countCreated(cached, this.#revision);
       const candidates = sliceByCreation(
         cached,
-        maxCreateRevision || this.#revision,
+        Math.min(maxCreateRevision || this.#revision, this.#revision),
         limit + 1,
         sortOrder === "descend",
       );
@@ -181,16 +181,16 @@ export class RangeRead {
     budget.retain(-bytes);
     if (bytes > maxQueueBytes) yield* this.#copySorted(versions, scan, keyValues, budget);
     else {
-      this.#cache?.keep(range, versions);
+      if (this.#store.tableRevision === this.#revision) this.#cache?.keep(range, versions, this.#revision);
       yield* this.#copyByCreation(versions, keyValues, budget);
     }
     return this.#result(keyValues, scan.count);
   }
 
-  /** The cache, while the `current` table has exactly the keys that this read must see. */
+  /** The cache, unless the `current` table has rows that an incremental delete has yet to remove. */
   get #cache(): CreateOrderCache | undefined {
-    const { tableRevision, deletion, createOrder } = this.#store;
-    return tableRevision === this.#revision && deletion === undefined ? createOrder : undefined;
+    const { deletion, createOrder } = this.#store;
+    return deletion === undefined ? createOrder : undefined;
   }
 
   *#copyByCreation(versions: KeyVersion[], keyValues: KeyValueBlocks, budget: WorkBudget): Steps<void> {

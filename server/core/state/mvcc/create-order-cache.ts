@@ -19,6 +19,8 @@ interface Entry {
   readonly range: KeyInterval;
   /** Sorted by {@link compareCreation}. */
   readonly versions: KeyVersion[];
+  /** From this revision on, keys were only created, so the entry also gives the range as it was at any of those. */
+  sinceRevision: number;
   bytes: number;
 }
 
@@ -32,21 +34,24 @@ export class CreateOrderCache {
     return this.#bytes;
   }
 
-  /** Returns the stored versions of a range, oldest first, if it is cached. The result is valid until the next write. */
-  find({ from, to }: KeyInterval): readonly KeyVersion[] | undefined {
+  /**
+   * Returns the stored versions of a range, oldest first, if those that were created up to `revision` are the range at
+   * that revision. The result is valid until the next write.
+   */
+  find({ from, to }: KeyInterval, revision = Number.POSITIVE_INFINITY): readonly KeyVersion[] | undefined {
     for (const entry of this.#entries) {
       if (entry.range.from !== from || entry.range.to !== to) continue;
       this.#entries.delete(entry);
       this.#entries.add(entry);
-      return entry.versions;
+      return revision >= entry.sinceRevision ? entry.versions : undefined;
     }
     return undefined;
   }
 
-  /** Caches a range, given all of its stored versions. */
-  keep(range: KeyInterval, versions: readonly KeyVersion[]): void {
+  /** Caches a range, given all of its stored versions and the revision that they reflect. */
+  keep(range: KeyInterval, versions: readonly KeyVersion[], sinceRevision: number): void {
     if (versions.length < minKeys || this.find(range) !== undefined) return;
-    const entry = { range, versions: [...versions].sort(compareCreation), bytes: 0 };
+    const entry = { range, versions: [...versions].sort(compareCreation), sinceRevision, bytes: 0 };
     const rangeBytes = range.from.length + (range.to?.length ?? 0);
     this.#entries.add(entry);
     this.#resize(
@@ -62,8 +67,10 @@ export class CreateOrderCache {
       // The caller's object also refers to the value.
       const copy = { key, modRevision, sub, createRevision, version, lease };
       const at = indexOf(entry.versions, copy);
-      if (entry.versions[at]?.key === key) entry.versions[at] = copy;
-      else {
+      if (entry.versions[at]?.key === key) {
+        entry.versions[at] = copy;
+        entry.sinceRevision = modRevision;
+      } else {
         entry.versions.splice(at, 0, copy);
         this.#resize(entry, cachedBytesOf(copy));
       }
@@ -71,10 +78,12 @@ export class CreateOrderCache {
   }
 
   /** Reports a removal from the `current` table. */
-  onRemove(version: KeyVersion): void {
+  onRemove(version: KeyVersion, revision: number): void {
     for (const entry of this.#entries) {
       if (!rangeIncludes(entry.range, version.key)) continue;
       entry.versions.splice(indexOf(entry.versions, version), 1);
+      // The rows of an incremental delete are removed after later revisions.
+      entry.sinceRevision = Math.max(entry.sinceRevision, revision);
       this.#resize(entry, -cachedBytesOf(version));
     }
   }
@@ -117,6 +126,10 @@ function indexOf(versions: readonly KeyVersion[], wanted: Creation): number {
   return low;
 }
 
+/** Returns how many of the cached `versions` were created up to `maxRevision`. */
+export const countCreated = (versions: readonly KeyVersion[], maxRevision: number): number =>
+  indexOf(versions, { createRevision: maxRevision + 1, key: "" });
+
 /** Returns a part of the cached `versions` that includes the oldest or newest `count` of those created up to `maxRevision`. */
 export function sliceByCreation(
   versions: readonly KeyVersion[],
@@ -124,9 +137,8 @@ export function sliceByCreation(
   count: number,
   isNewest: boolean,
 ): KeyVersion[] {
-  const startOf = (createRevision: number): number => indexOf(versions, { createRevision, key: "" });
-  const end = startOf(maxRevision + 1);
+  const end = countCreated(versions, maxRevision);
   if (!isNewest || end <= count) return versions.slice(0, Math.min(end, count));
   // Keys of one revision are returned in key order in both directions, so all of the oldest revision are candidates.
-  return versions.slice(startOf(versions[end - count]!.createRevision), end);
+  return versions.slice(countCreated(versions, versions[end - count]!.createRevision - 1), end);
 }

@@ -101,7 +101,7 @@ export class WriteTxn {
     const location = this.#host.keySpace.findOrCreate(current.key);
     this.#supersede(location, current);
     this.#host.backend.remove(location.currentTable, location.currentKey);
-    this.#host.createOrder.onRemove(current);
+    this.#host.createOrder.onRemove(current, this.revision);
   }
 
   /** Writes the event for a version that was removed. */
