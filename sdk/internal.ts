@@ -14,6 +14,7 @@ export { checkOptions } from "./internal/options.ts";
 export { ttlToMs } from "./internal/ttl.ts";
 export { decodeValue, encodeValue, isPromiseLike, plainIssues, validate } from "./keys/codec.ts";
 export { prefixEnd } from "./keys/keys.ts";
+export { nextPageLimit, readFittingPage } from "./keys/page-limit.ts";
 export { WireNamespace } from "./keys/wire-namespace.ts";
 export { createDeadlineSignal, type DeadlineSignal } from "./lease/deadline-signal.ts";
 export type { LeaseInfo } from "./lease/lease.ts";

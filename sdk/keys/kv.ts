@@ -183,6 +183,19 @@ export class Kv {
     }
   }
 
+  /** @internal Reads the first `limit` keys of a range, in as many requests as the size of their values needs. */
+  async listInPages<T>(
+    keys: KeyRange,
+    options: { readonly limit: number } & CallOptions & WithCodec<T>,
+  ): Promise<readonly KeyValue<T>[]> {
+    const context = readContext(options.codec, this.#context);
+    const items: KeyValue<T>[] = [];
+    for await (const page of pagesOf(this.#invoker, keys, this.#context, options)) {
+      items.push(...(await toKeyValues(page.kvs, context)));
+    }
+    return items;
+  }
+
   /** Writes one key. Without `leaseId` or `keepLease`, the key is detached from its lease. */
   put(key: Key, value: string, options?: PutOptions & CallOptions): Promise<PutResult<string>>;
   put<Out, In>(

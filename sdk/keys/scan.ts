@@ -1,17 +1,19 @@
 // Paginates a range at a fixed revision. Uses plain Range requests, which every server supports.
-import type { RangeResponse } from "../../proto/gen/etcdserverpb/rpc.ts";
 import type { KeyValue as WireKeyValue } from "../../proto/gen/mvccpb/kv.ts";
 import { kvMethods } from "../call/methods.ts";
 import type { UnaryInvoker } from "../call/unary-invoker.ts";
 import type { CallOptions } from "../options.ts";
 import { type KeyOrRange, keyAfter, toWireRange, type WireRange } from "./keys.ts";
 import { type OpContext, rangeRequest } from "./op.ts";
+import { nextPageLimit, readFittingPage } from "./page-limit.ts";
 
 export interface PageOptions extends CallOptions {
   /** The revision to read at. Default: the revision of the first page. */
   readonly revision?: bigint | undefined;
   readonly keysOnly?: boolean;
   readonly serializable?: boolean;
+  /** The most keys of all pages together. Default: no limit. */
+  readonly limit?: number | undefined;
 }
 
 export interface Page {
@@ -20,11 +22,7 @@ export interface Page {
   readonly kvs: readonly WireKeyValue[];
 }
 
-// Page size targets: large enough to amortize round trips, small enough not to delay other responses.
-const pageKeysFirst = 128;
-const maxPageKeys = 4096;
-const pageBytesLow = 512 * 1024;
-const pageBytesHigh = 2 * 1024 * 1024;
+const firstPageKeys = 128;
 
 /**
  * Yields the pages of a range in key order. There is always at least one page, because it carries the revision. Throws
@@ -39,29 +37,26 @@ export async function* pagesOf(
   const whole = toWireRange(keys, context.namespace);
   let rest: WireRange = whole;
   const call = { signal: options.signal, timeout: options.timeout };
-  let limit = pageKeysFirst;
+  let keysLeft = options.limit ?? Number.POSITIVE_INFINITY;
+  let pageKeys = firstPageKeys;
   let revision = options.revision ?? 0n;
   const { generation } = invoker.guard;
   for (;;) {
     const { keysOnly = false, serializable = false } = options;
     const flags = { keysOnly, serializable };
-    const request = { ...rangeRequest(keys, { limit }, flags, context), ...rest, revision };
-    const response: RangeResponse = await invoker.unary(kvMethods.range, request, call, {
-      isLinearizable: !serializable,
+    const { page: response, limit } = await readFittingPage(Math.min(pageKeys, keysLeft), (limit) => {
+      const request = { ...rangeRequest(keys, { limit }, flags, context), ...rest, revision };
+      return invoker.unary(kvMethods.range, request, call, { isLinearizable: !serializable });
     });
     // All pages must come from the same store.
     invoker.guard.checkGeneration(generation, "notApplied");
     if (revision === 0n) revision = response.header?.revision ?? 0n;
     yield { revision, kvs: response.kvs };
     const last = response.kvs.at(-1);
-    if (!response.more || last === undefined) return;
+    keysLeft -= response.kvs.length;
+    if (!response.more || last === undefined || keysLeft <= 0) return;
     rest = { key: keyAfter(last.key), rangeEnd: whole.rangeEnd };
-    limit = nextLimit(limit, response.kvs);
+    const pageBytes = response.kvs.reduce((sum, { key, value }) => sum + key.length + value.length, 0);
+    pageKeys = nextPageLimit(limit, pageBytes);
   }
-}
-
-function nextLimit(limit: number, kvs: readonly WireKeyValue[]): number {
-  const bytes = kvs.reduce((sum, kv) => sum + kv.key.length + kv.value.length, 0);
-  if (bytes > pageBytesHigh) return Math.max(1, Math.floor(limit / 2));
-  return bytes < pageBytesLow ? Math.min(maxPageKeys, limit * 2) : limit;
 }

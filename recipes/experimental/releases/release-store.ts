@@ -1,7 +1,9 @@
 // Reads and transactions of a publisher. Every step of a rollout is one transaction that compares the revision of
 // `current`, so a publisher that is killed leaves a consistent state, and concurrent publishers cannot overwrite each
 // other.
+
 import { type Client, type Compare, compare, type Op, type OpResults, op, QuorateError } from "../../../sdk/index.ts";
+import { readFittingPage } from "../../../sdk/internal.ts";
 import { PathPatterns } from "../../config/config-tree.ts";
 import { readTxn, retry, type WaitDeadline } from "../../internal/waiting.ts";
 import { noSecrets, remember, trim, withoutValues } from "./known-secrets.ts";
@@ -124,7 +126,8 @@ export class ReleaseStore {
     const to = versionKey(this.#keys.releases, last + 1);
     let from = versionKey(this.#keys.releases, first);
     for (;;) {
-      const [page] = await this.#read(op.list({ from, to }, { codec: codecs.release, limit: releasesPerPage }));
+      const read = (limit: number) => this.#read(op.list({ from, to }, { codec: codecs.release, limit }));
+      const [page] = (await readFittingPage(releasesPerPage, read)).page;
       for (const { value } of page.items) if (value !== undefined) yield value;
       if (!page.more) return;
       from = `${page.items.at(-1)!.key}\0`;

@@ -2,7 +2,7 @@
 
 import type { TopClientsResponse } from "../../../proto/gen/quoratepb/quota.ts";
 import { bytesCodec } from "../../../sdk/index.ts";
-import { isDenied, rpcMethods } from "../../../sdk/internal.ts";
+import { isDenied, nextPageLimit, readFittingPage, rpcMethods } from "../../../sdk/internal.ts";
 import { type ByteString, byteStringFrom, bytesOf, endOfPrefix } from "../../lib/byte-string.ts";
 import { groupOf, PrefixGroups } from "../../lib/collections/prefix-groups.ts";
 import { rangeOf, spanOf } from "../../tools/console/keys/key-span.ts";
@@ -29,8 +29,7 @@ interface Page {
   readonly next: ByteString;
 }
 
-/** A scan on the client reads values, so its pages adapt to their size. etcd counts the remaining keys for every page. */
-const scanPage = { minKeys: 16, maxKeys: 2048, targetBytes: 4 * 1024 * 1024 } as const;
+const firstPageKeys = 16;
 
 async function serverPage(context: CommandContext, { prefix, depth }: Query, from: ByteString): Promise<Page> {
   const page = await context.call(quotaMethods.topPrefixes, { prefix: bytesOf(prefix), depth, from: bytesOf(from) });
@@ -44,29 +43,20 @@ async function serverPage(context: CommandContext, { prefix, depth }: Query, fro
 
 /** Returns a page reader for etcd, which has no TopPrefixes. */
 function clientPages(context: CommandContext, { prefix, depth }: Query): (from: ByteString) => Promise<Page> {
-  let limit: number = scanPage.minKeys;
+  let pageKeys = firstPageKeys;
   return async (from) => {
     const range = rangeOf({ from: from || prefix, to: endOfPrefix(prefix) });
-    const options = { ...context.callOptions, serializable: true, limit, codec: bytesCodec };
-    const response = await (await context.client()).kv.list(range, options).catch((error: unknown) => {
-      if (limit === scanPage.minKeys || !hasCode(error, "RESOURCE_EXHAUSTED")) throw error;
-    });
-    if (response === undefined) {
-      // Large values follow small ones, and the page exceeded the maximum response size.
-      limit = scanPage.minKeys;
-      return { groups: [], next: from };
-    }
-    const { items, more } = response;
+    const options = { ...context.callOptions, serializable: true, codec: bytesCodec };
+    const { kv } = await context.client();
+    const { page, limit } = await readFittingPage(pageKeys, (limit) => kv.list(range, { ...options, limit }));
+    const { items, more } = page;
     const groups = items.map(({ keyBytes: key, value }) => ({
       prefix: groupOf(byteStringFrom(key), prefix, depth),
       keys: 1,
       bytes: key.length + value.length,
     }));
-    const pageBytes = groups.reduce((sum, { bytes }) => sum + bytes, 1);
-    limit = Math.max(
-      scanPage.minKeys,
-      Math.min(limit * 2, scanPage.maxKeys, Math.floor((limit * scanPage.targetBytes) / pageBytes)),
-    );
+    const pageBytes = groups.reduce((sum, { bytes }) => sum + bytes, 0);
+    pageKeys = nextPageLimit(limit, pageBytes);
     const last = items.at(-1);
     return { groups, next: more && last !== undefined ? `${byteStringFrom(last.keyBytes)}\0` : "" };
   };

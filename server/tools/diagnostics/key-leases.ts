@@ -27,8 +27,9 @@ export async function listKeyLeases(
     const { succeeded } = await client.txn().if(compare(span).leaseId("==", 0n)).commit({ signal });
     if (succeeded) return keys.map((info) => ({ ...info, leaseId: 0n }));
     if (keys.length <= maxKeysPerRead) {
-      const { items } = await client.kv.list(span, { codec: bytesCodec, signal });
-      return items.map(({ value: _, ...info }) => info);
+      const infos: KeyWithLease[] = [];
+      for await (const { value: _, ...info } of client.kv.scan(span, { codec: bytesCodec, signal })) infos.push(info);
+      return infos;
     }
     const half = keys.length >> 1;
     return [...(await withLeases(keys.slice(0, half))), ...(await withLeases(keys.slice(half)))];
