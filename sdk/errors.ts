@@ -69,11 +69,13 @@ export type ErrorCode =
   | "LEASE_NOT_FOUND"
   /** The lock, permit, barrier handle, queue item or shard is no longer held. */
   | "LOCK_LOST"
+  /** Messages of a topic expired before its reader got them. */
+  | "MESSAGES_MISSED"
   /** The key, user, role, member or configuration release does not exist. */
   | "NOT_FOUND"
   /** The service has no usable instance, or all have asked for a pause. */
   | "NO_INSTANCES"
-  /** The store's quota is exceeded or its disk is full. */
+  /** The store's quota is exceeded or its disk is full. etcd may have applied the write, so check `outcome`. */
   | "NO_SPACE"
   /** The user lacks the required permission. */
   | "PERMISSION_DENIED"
@@ -93,7 +95,7 @@ export type ErrorCode =
   | "RESOURCE_EXHAUSTED"
   /** The store's revision is lower than one that the client has seen, as after a snapshot restore. */
   | "REVISION_REGRESSED"
-  /** A scheduled run was interrupted too often, so its slot is skipped. */
+  /** The instance of a scheduled run crashed or lost its leadership, and the run is not repeated. */
   | "RUN_INTERRUPTED"
   /** A run of a job or queue handler takes long, has ignored its signal, or could not start at its scheduled time. */
   | "RUN_OVERDUE"

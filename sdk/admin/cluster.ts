@@ -3,6 +3,7 @@
 import type { ResponseHeader, Member as WireMember } from "../../proto/gen/etcdserverpb/rpc.ts";
 import { clusterMethods } from "../call/methods.ts";
 import type { UnaryInvoker } from "../call/unary-invoker.ts";
+import { IndeterminateError, QuorateError } from "../errors.ts";
 import { checkCallOptions } from "../internal/options.ts";
 import { type Header, toHeader } from "../keys/key-value.ts";
 import type { CallOptions } from "../options.ts";
@@ -107,6 +108,12 @@ export class Cluster {
    * @throws {QuorateError} `FAILED_PRECONDITION` if the member is not a learner or has not caught up with the leader.
    */
   async promote(id: bigint, options: CallOptions = {}): Promise<MemberList> {
-    return toMemberList(await this.#invoker.unary(clusterMethods.memberPromote, { ID: id }, options));
+    try {
+      return toMemberList(await this.#invoker.unary(clusterMethods.memberPromote, { ID: id }, options));
+    } catch (cause) {
+      // A follower of etcd also returns this if it has forwarded the request, and then lost the leader and its response.
+      if (!(cause instanceof QuorateError) || !cause.message.startsWith("etcdserver: no leader")) throw cause;
+      throw new IndeterminateError(`write outcome unknown: ${cause.message}`, { cause, endpoint: cause.endpoint });
+    }
   }
 }

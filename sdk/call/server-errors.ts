@@ -21,16 +21,22 @@ import type { CancelSignal } from "../internal/abort.ts";
 /** Whether a call can modify the store. Only reads are retried after a lost response. */
 export type CallKind = "read" | "write";
 
+/**
+ * Whether the server returns an error only if the request will never be applied. `onQuorate` means that etcd, or a
+ * proxy in front of it, can also return it after the request was applied.
+ */
+type Definite = boolean | "onQuorate";
+
 const tooManyConnectionsText = "quorate: too many connections";
 
 /**
  * Error messages that take precedence over the status code. They are stable, because etcd's own client matches them
- * too. `isDefinite` means that the server returns the error only if the request will never be applied.
+ * too.
  */
 const texts: readonly {
   readonly text: string;
   readonly code: ErrorCode;
-  readonly isDefinite: boolean;
+  readonly isDefinite: Definite;
   readonly retryable?: true;
 }[] = [
   // These come first, because they quote a prefix or user name, which could contain any of the other messages.
@@ -42,7 +48,10 @@ const texts: readonly {
   { text: "required revision is a future revision", code: "FUTURE_REVISION", isDefinite: true },
   { text: "requested lease not found", code: "LEASE_NOT_FOUND", isDefinite: true },
   { text: "lease already exists", code: "LEASE_EXISTS", isDefinite: true },
-  { text: "database space exceeded", code: "NO_SPACE", isDefinite: true },
+  // etcd's `quotaApplierV3` applies the write that reaches the quota, and then returns this error.
+  { text: "database space exceeded", code: "NO_SPACE", isDefinite: "onQuorate" },
+  // The size of the request, which is checked before it is decoded.
+  { text: "grpc: received message", code: "RESOURCE_EXHAUSTED", isDefinite: true },
   { text: "request is too large", code: "INVALID_ARGUMENT", isDefinite: true },
   { text: "password length exceeds", code: "INVALID_ARGUMENT", isDefinite: true },
   { text: "too many requests", code: "RESOURCE_EXHAUSTED", isDefinite: true, retryable: true },
@@ -69,17 +78,18 @@ const texts: readonly {
   { text: "unhealthy cluster", code: "UNAVAILABLE", isDefinite: true, retryable: true },
   { text: "watcher range is empty", code: "INVALID_ARGUMENT", isDefinite: true },
   { text: "raft proposal dropped", code: "UNAVAILABLE", isDefinite: true, retryable: true },
-  // Returned before the request is proposed. A proposal that is lost later fails with a timeout or "leader changed".
+  // Returned before the request is proposed, except by `MemberPromote`. A proposal that is lost later fails with a
+  // timeout or "leader changed".
   { text: "etcdserver: no leader", code: "UNAVAILABLE", isDefinite: true, retryable: true },
 ];
 
 /** Fallback by status code, for statuses that the server returned. Unlisted codes are not definite. */
-const statuses: { readonly [status: number]: { readonly code: ErrorCode; readonly isDefinite: boolean } } = {
+const statuses: { readonly [status: number]: { readonly code: ErrorCode; readonly isDefinite: Definite } } = {
   [grpcStatus.invalidArgument]: { code: "INVALID_ARGUMENT", isDefinite: true },
   [grpcStatus.notFound]: { code: "NOT_FOUND", isDefinite: true },
   [grpcStatus.alreadyExists]: { code: "ALREADY_EXISTS", isDefinite: true },
   [grpcStatus.permissionDenied]: { code: "PERMISSION_DENIED", isDefinite: true },
-  [grpcStatus.resourceExhausted]: { code: "RESOURCE_EXHAUSTED", isDefinite: true },
+  [grpcStatus.resourceExhausted]: { code: "RESOURCE_EXHAUSTED", isDefinite: "onQuorate" },
   [grpcStatus.failedPrecondition]: { code: "FAILED_PRECONDITION", isDefinite: true },
   [grpcStatus.outOfRange]: { code: "INVALID_ARGUMENT", isDefinite: true },
   [grpcStatus.unimplemented]: { code: "UNIMPLEMENTED", isDefinite: true },
@@ -127,27 +137,28 @@ export function retryAfterMsOf(failure: CallFailure): number | undefined {
 }
 
 /** Determines whether a failed write may have been applied. */
-export function outcomeOf(failure: CallFailure, kind: CallKind): Outcome {
+export function outcomeOf(failure: CallFailure, kind: CallKind, isQuorate = false): Outcome {
   if (kind === "read" || failure.progress === "unsent") return "notApplied";
-  return failure.progress === "answered" && codeOf(failure).isDefinite ? "notApplied" : "unknown";
+  const isDefinite = failure.progress === "answered" && codeOf(failure).isDefinite;
+  return isDefinite === true || (isDefinite === "onQuorate" && isQuorate) ? "notApplied" : "unknown";
 }
 
-function codeOf(failure: CallFailure): { code: ErrorCode; isDefinite: boolean; retryable?: true } {
+function codeOf(failure: CallFailure): { code: ErrorCode; isDefinite: Definite; retryable?: true } {
   const byText = texts.find(({ text }) => failure.message.includes(text));
   return byText ?? statuses[failure.status] ?? { code: "INTERNAL", isDefinite: false };
 }
 
 /**
  * Converts a failed call to the error that the user receives. If permission was denied, `requiredPermissions` is called
- * to describe what the request needs.
+ * to describe what the request needs. `isQuorate` says whether the server is known to be a member of Quorate.
  */
 export function toClientError(
   failure: CallFailure,
   kind: CallKind,
   endpoint: string | undefined,
-  requiredPermissions?: () => string | undefined,
+  { requiredPermissions, isQuorate }: { requiredPermissions?: () => string | undefined; isQuorate?: boolean } = {},
 ): QuorateError {
-  const outcome = outcomeOf(failure, kind);
+  const outcome = outcomeOf(failure, kind, isQuorate);
   const details: ErrorDetails = {
     outcome,
     endpoint,
@@ -166,7 +177,8 @@ export function toClientError(
     return new QuorateError("UNAVAILABLE", message, details);
   }
   const { code, retryable } = codeOf(failure);
-  if (outcome === "unknown" && code !== "TIMEOUT") {
+  // A full store keeps its code, because callers must not treat it like a lost response, which a retry can settle.
+  if (outcome === "unknown" && code !== "TIMEOUT" && code !== "NO_SPACE") {
     return new IndeterminateError(`write outcome unknown: ${message}`, details);
   }
   if (code === "RATE_LIMITED") return new RateLimitError(message, retryAfterMsOf(failure) ?? 0, details);

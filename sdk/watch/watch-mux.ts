@@ -287,7 +287,9 @@ export class WatchMux {
       return;
     }
     const { url } = stream.ready.endpoint.address;
-    const error = toClientError(failure, "read", url, () => permissionsOfWatch(watcher.createRequest()));
+    const error = toClientError(failure, "read", url, {
+      requiredPermissions: () => permissionsOfWatch(watcher.createRequest()),
+    });
     // Only a new watch is rejected for lack of capacity. An established one must survive the loss of its member.
     if (error.retryable && watcher.isEstablished()) {
       stream.watches.postpone(watcher);

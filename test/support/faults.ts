@@ -20,6 +20,8 @@ export interface Held {
   readonly reached: Promise<void>;
   /** Breaks the call's connection, so that the caller does not learn the outcome. */
   drop(): void;
+  /** Answers the call with an error in place of the server. */
+  fail(failure: CallFailure): void;
   /**
    * Delivers what is held, and resolves once the server has answered. A request is delivered even after `drop` or after
    * its caller has given up, like one that was delayed in the network.
@@ -100,6 +102,7 @@ export class Faults implements Disposable {
         return reached.promise.finally(() => clearTimeout(timer));
       },
       drop: () => dropped.resolve(),
+      fail: (failure) => dropped.reject(failure),
       release,
     };
   }

@@ -6,6 +6,7 @@ import { checkOptions } from "../../../sdk/internal/options.ts";
 import { randomUuid } from "../../../sdk/internal/random.ts";
 import { waitTimeoutError } from "../../errors.ts";
 import { checkClient } from "../../internal/check-client.ts";
+import { commitSettled } from "../../internal/settled-commit.ts";
 import {
   awaitWatch,
   cleanupTimeoutMs,
@@ -86,7 +87,7 @@ export class Barrier {
       let attempts = 0;
       const attempt = (signal: AbortSignal) => {
         attempts += 1;
-        return closing.commit({ signal });
+        return commitSettled(closing, signal);
       };
       // Without its lease, an earlier attempt with an unknown outcome cannot hold the barrier either.
       const onFailure = (error: unknown): void => {

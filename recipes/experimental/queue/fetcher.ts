@@ -5,8 +5,10 @@ import { type Client, ClosedError, compare, op, QuorateError } from "../../../sd
 import { createDeferred, onAbort } from "../../../sdk/internal/abort.ts";
 import { runDetached } from "../../../sdk/internal/async-context.ts";
 import type { Timer } from "../../../sdk/internal/clock.ts";
+import { readFittingPage } from "../../../sdk/internal.ts";
 import { BackgroundTask } from "../../internal/background.ts";
 import { RunMonitor } from "../../internal/run-monitor.ts";
+import { commitSettled } from "../../internal/settled-commit.ts";
 import { isFull, isRetryable, pendingWriteError, retry, WaitDeadline } from "../../internal/waiting.ts";
 import { follow } from "../../internal/watch-changes.ts";
 import { describeHolder, uniquePart } from "../../ownership/contenders.ts";
@@ -244,7 +246,8 @@ export class Fetcher {
     const count = Math.min(maxClaims, this.#takers.size);
     if (count === 0) return undefined;
     const includeSuspects = this.#suspectSlot.isFree(this.#notify);
-    const { candidates, sleepMs } = await this.#finder.find({ layout, count, includeSuspects, deadline });
+    const find = (limit: number) => this.#finder.find({ layout, count: limit, includeSuspects, deadline });
+    const { candidates, sleepMs } = (await readFittingPage(count, find)).page;
     deadline.signal.throwIfAborted();
     if (candidates.length === 0) return sleepMs;
     // The takers that left during the read were told that nothing was written.
@@ -332,7 +335,7 @@ export class Fetcher {
     const end = this.#hold(record, session);
     let token: bigint | undefined;
     try {
-      const result = await retryInSession(session, deadline, (signal) => claiming.commit({ signal }));
+      const result = await retryInSession(session, deadline, (signal) => commitSettled(claiming, signal));
       if (result.succeeded) token = result.revision;
       else if (result.responses[0]?.value === mark) token = result.responses[0].createRevision;
       else if (result.responses[1].length === 0) this.#context.layout.invalidate();

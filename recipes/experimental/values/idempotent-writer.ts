@@ -7,6 +7,7 @@
 import { type Client, type Compare, compare, type Op, type OpResults, op, QuorateError } from "../../../sdk/index.ts";
 import { randomUuid } from "../../../sdk/internal/random.ts";
 import { SessionLostError, unconfirmedError } from "../../errors.ts";
+import { commitSettled } from "../../internal/settled-commit.ts";
 import { isRetryable, type WaitDeadline } from "../../internal/waiting.ts";
 import { lenientText } from "../../ownership/contenders.ts";
 import { retryInSession } from "../../ownership/session-retry.ts";
@@ -77,7 +78,7 @@ export class IdempotentWriter {
       .then(op.put(key, id, { leaseId: session.id }), ...wanted.writes)
       .else(op.get(key, { codec: lenientText }), ...wanted.otherwise);
     try {
-      const result = await txn.commit({ signal: deadline.cleanupSignal });
+      const result = await commitSettled(txn, deadline.cleanupSignal);
       if (result.succeeded) {
         idempotencyKey.revision = result.revision;
         return { kind: "written", revision: result.revision };
@@ -111,7 +112,7 @@ export class IdempotentWriter {
       .then(op.put(key, randomUuid(this.#client.random), { leaseId: session.id }))
       .else(op.get(key, { codec: lenientText }));
     try {
-      const result = await retryInSession(session, deadline, (signal) => bar.commit({ signal }));
+      const result = await retryInSession(session, deadline, (signal) => commitSettled(bar, signal));
       const receipt = result.succeeded ? undefined : result.responses[0];
       idempotencyKey.revision = receipt?.modRevision ?? result.revision;
       idempotencyKey.unanswered = "known";
