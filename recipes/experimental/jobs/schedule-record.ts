@@ -1,6 +1,6 @@
 // The values of a schedule's keys. Its own key has one flat JSON object with the last run and the pattern in effect.
 
-import { Cron } from "croner";
+import { createCron } from "./slot-cursor.ts";
 
 /**
  * The stored record of a run.
@@ -12,7 +12,7 @@ export interface ScheduleRun {
   readonly scheduledAt: Date;
   /**
    * `failed` if the run threw or exceeded `runTimeout`. `interrupted` if its signal aborted at the end of the grace period.
-   * Stays `running` if the instance crashed or lost leadership during the run.
+   * If the instance crashed or lost leadership during the run, the next leader records `failed` or repeats the run.
    */
   readonly state: "running" | "done" | "failed" | "interrupted";
   readonly startedAt: Date;
@@ -62,7 +62,7 @@ export const positionOf = ({ run, since }: ScheduleRecord): Date =>
 export function nextSlotOf(record: ScheduleRecord): Date | undefined {
   const [, pattern = "", timezone = ""] = /^(.*) (\S+)$/.exec(record.pattern ?? "") ?? [];
   try {
-    return new Cron(pattern, { timezone }).nextRun(positionOf(record)) ?? undefined;
+    return createCron(pattern, timezone).nextRun(positionOf(record)) ?? undefined;
   } catch {
     return undefined;
   }

@@ -59,7 +59,7 @@ export interface ScheduleOptions extends SingletonOptions {
   /**
    * Whether to rerun a slot whose instance crashed, was partitioned or exceeded `gracePeriod` during the run. After three
    * crashes the slot is recorded as failed. Default: `false`, because that run may have completed or may still be in
-   * progress.
+   * progress. The next leader then records a crashed run as failed, and emits `failure` with the code `RUN_INTERRUPTED`.
    */
   readonly retryInterrupted?: boolean;
   /** How long a run in progress may continue after `close()` before its signal aborts. Default: `"10s"`; during the shutdown of a service, as long as its grace period allows. */
@@ -108,7 +108,7 @@ export class Schedule
     /** Emitted after a run on this instance has finished and was recorded. */
     run: [run: ScheduleRun];
     /**
-     * A run threw or timed out, or the scheduler failed (`scheduledAt` is then `undefined`). Later slots still run. Without a listener, this
+     * A run threw, timed out or was ended by a crash, or the scheduler failed (`scheduledAt` is then `undefined`). Later slots still run. Without a listener, this
      * becomes a warning.
      */
     failure: [error: unknown, scheduledAt: Date | undefined];
@@ -261,7 +261,7 @@ export class Schedule
     let mustResign = false;
     if (record.run !== undefined) {
       this.#checkClockSkew(record.run);
-      const retried = await this.#retryIfInterrupted(record.run, record, context);
+      const retried = await this.#recover(record.run, record, context);
       mustResign = retried?.timedOut === true;
       record = retried ?? record;
     }
@@ -322,15 +322,16 @@ export class Schedule
     return pattern === this.#pattern && since !== undefined && since < now ? since : now;
   }
 
-  /** Returns the new record, or `undefined` if it is unchanged. */
-  async #retryIfInterrupted(
+  /** Repeats a run that the previous leader did not finish, or records its failure. Returns the new record, if any. */
+  async #recover(
     last: ScheduleRun,
     record: ScheduleRecord,
     context: SingletonContext,
   ): Promise<ScheduleRecord | undefined> {
-    if (!this.#retriesInterrupted || last.state === "done" || last.state === "failed") return undefined;
+    const mayRetry = this.#retriesInterrupted;
+    if (last.state !== "running" && !(last.state === "interrupted" && mayRetry)) return undefined;
     const crashes = record.crashes + (last.state === "running" ? 1 : 0);
-    if (crashes < maxCrashes) return this.#start(last.scheduledAt, { ...record, crashes }, context);
+    if (mayRetry && crashes < maxCrashes) return this.#start(last.scheduledAt, { ...record, crashes }, context);
     const failed: ScheduleRecord = {
       ...record,
       crashes,
@@ -338,7 +339,10 @@ export class Schedule
       run: { ...last, state: "failed", finishedAt: this.#now() },
     };
     await this.#write(failed, context.leadership);
-    const text = `failed to finish the run: its instance crashed or lost leadership ${crashes} times. The slot is skipped`;
+    const text = mayRetry
+      ? `failed to finish the run: its instance crashed or lost leadership ${crashes} times. The slot is skipped`
+      : `failed to finish the run: its instance (${last.by}) crashed or lost leadership. Check whether its work ` +
+        "was done, and set retryInterrupted if such a run can be repeated safely";
     this.#reportFailure(new QuorateError("RUN_INTERRUPTED", text, { outcome: "unknown" }), last.scheduledAt);
     return failed;
   }

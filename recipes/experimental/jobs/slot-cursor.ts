@@ -15,13 +15,26 @@ const maxCountedSlots = 100;
 /** A frequent job that always overruns would otherwise warn after every run. The metric counts every slot. */
 const minWarningIntervalMs = 60_000;
 
+/**
+ * When the clocks change, a pattern that lists its times runs each of them once, as in Vixie cron. Croner's default would
+ * treat a list or a range as an interval, which loses a run in the missing hour and repeats one in the repeated hour.
+ */
+export const createCron = (pattern: string, timezone: string): Cron =>
+  new Cron(pattern.replace(/\b(\d\d?)-(\d\d?)\/([1-9]\d?)\b/g, toList), { timezone, fixedTimeRule: "no-wildcard" });
+
+/** Spells out a range with a step, which Croner would treat as an interval under either rule. */
+function toList(range: string, first: string, last: string, step: string): string {
+  const length = Math.floor((Number(last) - Number(first)) / Number(step)) + 1;
+  return length > 0 ? Array.from({ length }, (_, index) => Number(first) + index * Number(step)).join() : range;
+}
+
 export function parseCron(pattern: string, timeZone: string, now: Date): Cron {
   checkType(pattern, "string", "cron pattern");
   checkType(timeZone, "string", "timeZone");
   try {
     // Croner would use the local time zone, on which instances may disagree.
     if (timeZone === "") throw new Error("the time zone is empty");
-    const cron = new Cron(pattern, { timezone: timeZone });
+    const cron = createCron(pattern, timeZone);
     if (cron.nextRun(now) === null) throw new Error("it matches no future time");
     return cron;
   } catch (cause) {

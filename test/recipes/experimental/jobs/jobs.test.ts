@@ -3,6 +3,7 @@
 import assert from "node:assert/strict";
 import { once as nextEvent } from "node:events";
 import { test } from "node:test";
+import { parseCron } from "../../../../recipes/experimental/jobs/slot-cursor.ts";
 import {
   OwnershipLostError,
   openSession,
@@ -357,6 +358,53 @@ simulate("missed slots are handled according to the missed option", async (world
   assert.deepEqual(await runsOf("c", "done", { missed: "none" }), []);
   assert.deepEqual(await runsOf("d", "running", { missed: "none" }), []);
   assert.deepEqual(await runsOf("e", "running", { missed: "none", retryInterrupted: true }), [-3]);
+});
+
+for (const missed of ["latest", "none"] as const) {
+  simulate(
+    `the successor of a crashed run records and emits its failure once, with missed: ${missed}`,
+    async (world) => {
+      const [crashing, client] = [await world.start(), await world.connect()];
+      const slots: Date[] = [];
+      const hang = ({ scheduledAt }: ScheduleContext) => new Promise(() => slots.push(scheduledAt));
+      const pattern = `${new Date(client.clock.wallMs() + 90_000).getUTCMinutes()} * * * *`;
+      startSchedule(crashing.client, "job", pattern, hang);
+      while (slots.length === 0) await sleep(10_000);
+      crashing.process.pause();
+      const failures: unknown[] = [];
+      for (let successor = 0; successor < 2; successor++) {
+        await using job = startSchedule(client, "job", pattern, () => assert.fail("it was repeated"), { missed });
+        job.on("failure", (error, scheduledAt) => failures.push([(error as QuorateError).code, scheduledAt]));
+        await sleep(30_000);
+        assert.deepEqual([(await job.lastRun())?.state, failures], ["failed", [["RUN_INTERRUPTED", slots[0]]]]);
+      }
+    },
+  );
+}
+
+test("a pattern that lists its times runs each of them once on the days when the clocks change", () => {
+  const changes = [
+    ["Europe/Berlin", "2027-03-28", "2027-10-31"],
+    ["America/New_York", "2027-03-14", "2027-11-07"],
+    ["Australia/Sydney", "2027-04-04", "2027-10-03"],
+  ] as const;
+  const runsPerDay = {
+    "30 2 * * *": 1,
+    "30 2,14 * * *": 2,
+    "30 1,13 * * *": 2,
+    "15 2-14/6 * * *": 3,
+    "30 1,2 * * *": 2,
+  };
+  for (const [timeZone, ...days] of changes) {
+    const dayOf = new Intl.DateTimeFormat("sv", { timeZone }).format;
+    for (const day of days) {
+      for (const [pattern, count] of Object.entries(runsPerDay)) {
+        const before = new Date(Date.parse(day) - 86_400_000);
+        const runs = parseCron(pattern, timeZone, before).nextRuns(12, before);
+        assert.equal(runs.filter((run) => dayOf(run) === day).length, count, `${pattern} on ${day} in ${timeZone}`);
+      }
+    }
+  }
 });
 
 simulate("a delayed write of a schedule's record does not make the next leader repeat a slot", async (world) => {
