@@ -609,6 +609,7 @@ const experimentalUsers: { readonly [file: string]: string } = {
   "recipes/internal.ts": "the entry point for the server's tools",
   "recipes/registry/registry.ts": "the entry point of persistent instances, through its two experimental members",
   "server/cli/commands/queue.ts": "the command for queues",
+  "server/cli/commands/topic.ts": "the command for topics",
   "server/cli/service/checks.ts": "runs the probes of persistent instances",
   "server/tools/diagnostics/doctor/queues.ts": "diagnoses queues",
   "server/tools/diagnostics/doctor/schedules.ts": "diagnoses schedules",

@@ -15,7 +15,7 @@ import {
   startSingleton,
   Topic,
 } from "../../recipes/index.ts";
-import { type Client, jsonCodec, type Logger, QuorateError } from "../../sdk/index.ts";
+import { type Client, type Logger, QuorateError } from "../../sdk/index.ts";
 import { type SimulatedClient, type Simulation, simulate } from "../support/simulation.ts";
 import { sleep, waitFor } from "../support/wait.ts";
 
@@ -142,9 +142,14 @@ const withoutEvent: Cases = {
   },
   "QuorateJobWarning: task t is still running": ({ client }) =>
     assert.rejects(runOnce(client, "t", ({ signal }) => sleep(40_000).then(() => signal), { runTimeout: "1s" })),
-  "QuorateTopicWarning: failed to decode message": async ({ root, client }) => {
-    for (const text of ["{", "1"]) await new Topic(root, "t").publish(text);
-    await new Topic(client, "t", { codec: jsonCodec() }).read({ from: "oldest" }).next();
+  "QuorateTopicWarning: failed to save the position": async ({ root, client, proxy }) => {
+    for (const text of ["1", "2"]) await new Topic(root, "t").publish(text);
+    const reader = new Topic(client, "t").read({ name: "r", from: "oldest" });
+    await reader.next();
+    proxy.refuse();
+    proxy.cut();
+    await reader.next();
+    await reader.close();
   },
   "QuorateConfigWarning: failed to call onProgress": async ({ client }) => {
     const releases = new ConfigReleases(client, "r");
@@ -208,6 +213,22 @@ for (const [text, cause] of Object.entries({ ...withEvent, ...withoutEvent })) {
     });
   }
 }
+
+simulate("a warning shows the control characters of a name as text", async (world) => {
+  const lines: string[] = [];
+  for (const logger of [undefined, recordingLogger(lines)]) {
+    const { client, proxy } = await world.start({ logger });
+    const lock = await new Mutex(client, `${typeof logger}\x1b[2J\n\x9b\u202e`, { session: { ttl: "5m" } }).acquire();
+    proxy.refuse();
+    proxy.cut();
+    await assert.rejects(lock.release());
+  }
+  await sleep(40_000);
+  for (const texts of [world.warnings, lines]) {
+    assert(texts.join().includes(String.raw`\x1b[2J\x0a\x9b\u202e`), texts.join());
+    assert.doesNotMatch(texts.join(), /[^ -~]/);
+  }
+});
 
 simulate("a configuration's own logger replaces that of its client", async (world) => {
   const [ofClient, own]: [string[], string[]] = [[], []];

@@ -18,10 +18,12 @@ import {
 import { checkChoice, checkOptions } from "../../../sdk/internal/options.ts";
 import { encodeValue } from "../../../sdk/internal.ts";
 import { checkClient } from "../../internal/check-client.ts";
+import { commitSettled } from "../../internal/settled-commit.ts";
 import { retry, type WaitDeadline, waitForCluster } from "../../internal/waiting.ts";
 import { checkedName, uniquePart } from "../../ownership/contenders.ts";
 import { RetentionLeases, toRetentionMs } from "./retention-leases.ts";
-import { messageKeyPrefix, publishedKey, TopicReader, type TopicReadOptions } from "./topic-reader.ts";
+import { messageKeyPrefix, publishedKey } from "./topic-position.ts";
+import { TopicReader, type TopicReadOptions } from "./topic-reader.ts";
 
 /**
  * Options of {@link Topic}.
@@ -111,7 +113,7 @@ export class Topic<T = string> {
         .then(op.put(key, value, { codec: bytesCodec, leaseId }), op.put(publishedKey(this.name), ""))
         .else(op.keys(key));
       try {
-        const result = await retry(deadline, (signal) => publishing.commit({ signal }));
+        const result = await retry(deadline, (signal) => commitSettled(publishing, signal));
         return result.succeeded ? result.revision : (result.responses[0][0]?.createRevision ?? result.revision);
       } catch (error) {
         if (!(await this.#leases.isCauseOf(error, leaseId, key, deadline))) throw error;

@@ -18,6 +18,7 @@ export const commandSections: { readonly [title: string]: CommandTable<Command> 
     ["lock", () => import("../commands/lock.ts")],
     ["elect", () => import("../commands/elect.ts")],
     ["queue", () => import("../commands/queue.ts")],
+    ["topic", () => import("../commands/topic.ts")],
     ["service", () => import("../commands/service.ts")],
     ["config", () => import("../commands/config.ts")],
   ]),

@@ -46,6 +46,11 @@ const samples: { readonly [command: string]: Sample | readonly Sample[] } = {
   lock: [{ args: "l$N" }, { args: "l$N -- true" }],
   elect: { args: "e$N me" },
   "queue retry": { args: "q", mayNotChange: true },
+  "topic skip": {
+    args: "t$N r",
+    prepare: ["put t$N/readers/r 1", "put t$N/published/count x"],
+    mayNotChange: true,
+  },
   "service register": { args: "s$N --address=10.0.0.1:80" },
   "service drain": { args: "s$N i", prepare: instance },
   "service resume": { args: "s$N i", prepare: [...instance, "service drain s$N i"] },

@@ -204,24 +204,52 @@ eachTarget((world) => {
     assert.deepEqual([await take(fourth, 1), missed], [["e"], [2, 1]]);
   });
 
-  test("a slow reader warns of messages that expire after it has listed them", async (t) => {
+  test("a slow reader stops at messages that expire after it has listed them", async () => {
     const { topic, expire, publish } = await expiringTopic();
-    // The targets run concurrently in one process, so each picks out the warnings about its own topic.
-    const warnings: string[] = [];
-    const onWarning = ({ message }: Error): void => {
-      if (message.startsWith(`a reader of topic ${topic.name} `)) warnings.push(message);
-    };
-    process.on("warning", onWarning);
-    t.after(() => process.off("warning", onWarning));
     await Promise.all(Array.from({ length: 103 }, () => publish("old")));
     await publish("last");
     await using reader = topic.read({ from: "oldest" });
     await take(reader, 100);
     await expire(103);
-    assert.deepEqual(await take(reader, 1), ["last"]);
-    await waitFor("the warning is emitted", () => warnings.length > 0);
-    assert.match(warnings.join(), /^a reader of topic \S+ missed 3 expired [^,]*, or[^,]*$/);
+    for (let attempt = 0; attempt < 2; attempt++) {
+      await assert.rejects(reader.next(), { code: "MESSAGES_MISSED", message: /3 message\(s\) expired .* onMissed/ });
+    }
   });
+
+  for (const at of [0, 1, 2]) {
+    test(`a named reader stays before a gap at message ${at} until onMissed is passed`, async () => {
+      const { topic, expire, publish } = await expiringTopic();
+      await publish("0", "1", "2");
+      const first = topic.read({ name: "index", from: "oldest" });
+      // The last message is not acknowledged.
+      await take(first, at + 1);
+      await first.close();
+      await expire(at + 1);
+      for (let restart = 0; restart < 2; restart++) {
+        await using reader = topic.read({ name: "index" });
+        await assert.rejects(reader.next(), { code: "MESSAGES_MISSED", message: /quorate topic skip \S+ index$/ });
+      }
+      await publish("3");
+      const missed: number[] = [];
+      await using reader = topic.read({ name: "index", onMissed: (count) => missed.push(count) });
+      assert.deepEqual([await take(reader, 1), missed], [[`${at + 1}`], [1]]);
+    });
+
+    test(`a named reader stays before an invalid message ${at} until its codec accepts it`, async () => {
+      const { topic, publish } = await expiringTopic();
+      await publish(...["0", "1", "2"].with(at, "{"));
+      const strict = new Topic(await world.connect(), topic.name, { codec: jsonCodec() });
+      for (let restart = 0; restart < 2; restart++) {
+        await using reader = strict.read({ name: "index", from: "oldest" });
+        if (restart === 0) await take(reader, at);
+        const expected = { code: "CODEC", message: /onInvalid.* quorate topic skip --message=\d+ \S+ index$/ };
+        await assert.rejects(reader.next(), expected);
+        await assert.rejects(reader.next(), expected);
+      }
+      await using reader = topic.read({ name: "index" });
+      assert.deepEqual(await take(reader, 1), ["{"]);
+    });
+  }
 
   test("an error of onMissed rejects next(), and the loss is reported again", async () => {
     const { topic, expire, publish } = await expiringTopic();

@@ -1,0 +1,37 @@
+// `topic skip`: moves a named reader past the messages at which it has stopped.
+
+import { skipMessages } from "../../../recipes/experimental/topic/topic-position.ts";
+import { waitForCluster } from "../../../recipes/internal/waiting.ts";
+import type { Command } from "../client/command.ts";
+import { flag } from "../client/command-description.ts";
+import { badArguments } from "../client/command-error.ts";
+import type { CommandContext } from "../client/context.ts";
+import { lines, print } from "../printers/report.ts";
+
+export const commands: readonly Command[] = [
+  {
+    name: "topic skip",
+    usage: "<topic> <reader>",
+    summary: "Moves a named reader past the messages that have expired, or past one message",
+    isExperimental: true,
+    details:
+      "The reader's error gives this command. The reader continues when it is started or asked for a message again. " +
+      "No other message is skipped, so the command can be run twice.",
+    flags: [flag.integer("message", "Skip the message at this position, which must be the reader's next")],
+    run,
+  },
+];
+
+async function run(context: CommandContext): Promise<void> {
+  const [topic, reader, ...more] = context.args;
+  if (!topic || !reader || more.length > 0) {
+    throw badArguments("topic skip requires two names: run quorate topic skip TOPIC READER");
+  }
+  const position = context.flags.isSet("message") ? context.flags.integer("message") : undefined;
+  const client = await context.client();
+  const skipped = await waitForCluster(client, `topic ${topic}`, context.callOptions, (deadline) =>
+    skipMessages(client, { topic, reader, position }, deadline),
+  );
+  const text = `Reader ${reader} of topic ${topic} skips ${skipped} ${skipped === 1 ? "message" : "messages"}.`;
+  await print(context, { topic, reader, skipped }, () => lines([text]));
+}
