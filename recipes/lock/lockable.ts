@@ -7,7 +7,7 @@ import { slowRunMs } from "../internal/run-monitor.ts";
 import { acquire, type Claim, tryAcquire } from "../ownership/acquire.ts";
 import { checkedName } from "../ownership/contenders.ts";
 import { Ownership } from "../ownership/ownership.ts";
-import { runOwning } from "../ownership/run-owning.ts";
+import { handOver, runOwning } from "../ownership/run-owning.ts";
 
 /**
  * A held lock or semaphore permit. Pass `token` with writes to external resources and `signal` to long-running work.
@@ -48,15 +48,23 @@ export abstract class Lockable {
    * Acquires the lock in FIFO order among sessions. Not reentrant: a second call is another contender, even in the
    * same process, and emits a warning if it waits for the first for 5 s. Retries while the cluster is unavailable.
    * A call without `timeout` emits a warning after 5 minutes, because a holder that hangs keeps its session. With
-   * `timeout: 0`, only a free lock is acquired, and the cluster has 3 s to respond.
+   * `timeout: 0`, only a free lock is acquired, and the cluster has 3 s to respond. Closing a service waits until the
+   * lock is released, whereas closing a plain client releases it at once.
    *
    * @returns The held lock, with its fencing `token` and a `signal` that aborts if it is lost.
    * @throws {TimeoutError} `timeout` elapsed. `AbortError` if `signal` aborted. The waiter's key is deleted in both
    *   cases. If the server has not confirmed that, `outcome` is `unknown`, and the delete continues in the background.
    * @throws {SessionLostError} The session was lost while waiting.
+   * @throws {ClosedError} The client or its service is closing.
    * @throws {QuorateError} `REMOVED` if another client deleted the waiter's key.
    */
   async acquire(options: CallOptions = {}): Promise<HeldLock> {
+    const lock = await this.acquireForRecipe(options);
+    return handOver([lock], lock);
+  }
+
+  /** @internal Like {@link acquire}, but a shutdown waits only once the caller has run a callback or handed the lock over. */
+  async acquireForRecipe(options: CallOptions): Promise<HeldLock> {
     checkOptions(options, callOptionNames);
     const claim = this.claim();
     const warning =
@@ -79,7 +87,9 @@ export abstract class Lockable {
   async tryAcquire(options: CallOptions = {}): Promise<HeldLock | undefined> {
     const claim = this.claim();
     const acquired = await tryAcquire(claim, options);
-    return acquired === undefined ? undefined : new HeldLock(claim.kind, acquired);
+    if (acquired === undefined) return undefined;
+    const lock = new HeldLock(claim.kind, acquired);
+    return handOver([lock], lock);
   }
 
   /**
@@ -94,7 +104,7 @@ export abstract class Lockable {
    */
   async runExclusive<T>(body: (lock: HeldLock) => Promise<T> | T, options: CallOptions = {}): Promise<T> {
     checkType(body, "function", "callback");
-    const lock = await this.acquire(options);
+    const lock = await this.acquireForRecipe(options);
     return await runOwning([lock], () => body(lock));
   }
 }

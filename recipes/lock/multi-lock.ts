@@ -8,7 +8,7 @@ import { isUnconfirmed, unconfirmedError } from "../errors.ts";
 import { checkClient } from "../internal/check-client.ts";
 import { anySignal, defaultTimeoutMs, hasZeroTimeout, WaitDeadline } from "../internal/waiting.ts";
 import { commitGuarded } from "../ownership/guarded-commit.ts";
-import { releaseAfter, runOwning } from "../ownership/run-owning.ts";
+import { handOver, releaseAfter, runOwning } from "../ownership/run-owning.ts";
 import type { HeldLock, Lockable } from "./lockable.ts";
 
 /** Each lock is one condition of a guarded transaction, and `--max-txn-ops` defaults to 128. */
@@ -76,8 +76,8 @@ export class HeldLocks implements AsyncDisposable {
 /**
  * Acquires all of the locks or none. They are acquired one at a time in name order, which prevents deadlocks between
  * callers. `timeout` applies to the whole wait. If the cluster does not respond, the cleanup takes up to 6 s more.
- * With `timeout: 0`, the locks are acquired only if all of them are free. Closing the client releases them at once;
- * {@link runWithLocks} makes it wait for the work.
+ * With `timeout: 0`, the locks are acquired only if all of them are free. Closing a plain client releases them at
+ * once; {@link runWithLocks} makes it wait for the work.
  *
  * @throws Like {@link Lockable.acquire}, after releasing the locks acquired so far. `INVALID_ARGUMENT` if `locks` is empty,
  *   has more than 128 locks or contains a name twice.
@@ -88,6 +88,11 @@ export class HeldLocks implements AsyncDisposable {
  * await both.commit(client.txn().then(op.put("accounts/1", "90"), op.put("accounts/2", "110")));
  */
 export async function acquireLocks(locks: readonly Lockable[], options: CallOptions = {}): Promise<HeldLocks> {
+  const held = await acquireInOrder(locks, options);
+  return handOver(held.locks, held);
+}
+
+async function acquireInOrder(locks: readonly Lockable[], options: CallOptions): Promise<HeldLocks> {
   checkCallOptions(options, []);
   if (!Array.isArray(locks) || locks.some((lock) => typeof lock?.acquire !== "function")) {
     throw new InvalidArgumentError(
@@ -136,7 +141,7 @@ export async function runWithLocks<T>(
   options: CallOptions = {},
 ): Promise<T> {
   checkType(body, "function", "callback");
-  const held = await acquireLocks(locks, options);
+  const held = await acquireInOrder(locks, options);
   return runOwning(held.locks, () => body(held));
 }
 
@@ -153,7 +158,7 @@ function splitTimeout(options: CallOptions): Record<"total" | "each", CallOption
 async function acquireNext(lock: Lockable, held: readonly HeldLock[], options: CallOptions): Promise<HeldLock> {
   using scope = anySignal(options.signal, ...held.map(({ signal }) => signal));
   try {
-    return await lock.acquire({ ...options, signal: scope.signal });
+    return await lock.acquireForRecipe({ ...options, signal: scope.signal });
   } catch (error) {
     for (const one of held) one.throwIfLost();
     throw error;

@@ -4,14 +4,10 @@ import type { CallOptions, Client } from "../../sdk/index.ts";
 import { checkOptions } from "../../sdk/internal/options.ts";
 import type { RecipeOptions } from "../options.ts";
 import type { Claim } from "../ownership/acquire.ts";
-import {
-  describeHolder,
-  type LockContender,
-  listContenders,
-  toLockContender,
-  waiterSpecOf,
-} from "../ownership/contenders.ts";
+import { describeHolder, type LockContender } from "../ownership/contenders.ts";
+import { waiterSpecOf } from "../ownership/lock-kinds.ts";
 import { type Sessions, sessionsOf } from "../session/session-source.ts";
+import { contenderOf, readLockState } from "./lock-state.ts";
 import { Lockable } from "./lockable.ts";
 
 /** Options of {@link Mutex}, {@link ReadWriteLock} and the recipes that are built on locks. */
@@ -56,14 +52,13 @@ export class Mutex extends Lockable {
   async inspect(options: CallOptions = {}): Promise<{
     /** The store revision that this reflects. */
     readonly revision: bigint;
-    /** The current holder; `undefined` if the lock is free. */
+    /** The current holder, or the first of those who share the name as another kind of lock; `undefined` if it is free. */
     readonly holder: LockContender | undefined;
     /** The waiters, in acquisition order. */
     readonly waiters: readonly LockContender[];
   }> {
-    const { revision, contenders } = await listContenders(this.#sessions.client, this.name, options);
-    const [holder, ...waiters] = contenders.map(toLockContender);
-    return { revision, holder, waiters };
+    const { revision, holders, waiters } = await readLockState(this.#sessions.client, this.name, options);
+    return { revision, holder: holders[0]?.contender, waiters: waiters.map(contenderOf) };
   }
 
   /** @internal */

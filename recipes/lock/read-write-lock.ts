@@ -6,23 +6,13 @@
 import type { CallOptions, Client } from "../../sdk/index.ts";
 import { checkOptions } from "../../sdk/internal/options.ts";
 import type { Claim } from "../ownership/acquire.ts";
-import {
-  checkedName,
-  contenderKey,
-  describeHolder,
-  isSessionKey,
-  type LockContender,
-  listQueue,
-  toContender,
-  toLockContender,
-  uniquePart,
-} from "../ownership/contenders.ts";
-import type { KeyWithLease, WaiterSpec } from "../ownership/waiter-spec.ts";
+import { checkedName, describeHolder, type LockContender, uniquePart } from "../ownership/contenders.ts";
+import { exclusiveQueue, otherKindsOf, type Side } from "../ownership/lock-kinds.ts";
+import type { WaiterSpec } from "../ownership/waiter-spec.ts";
 import { type Sessions, sessionsOf } from "../session/session-source.ts";
+import { readLockState } from "./lock-state.ts";
 import { Lockable } from "./lockable.ts";
 import type { LockOptions } from "./mutex.ts";
-
-type Side = "read" | "write";
 
 /**
  * A distributed read-write lock: any number of readers, or one writer.
@@ -61,22 +51,17 @@ export class ReadWriteLock {
     readonly revision: bigint;
     /** The current readers. */
     readonly readers: readonly LockContender[];
-    /** The current writer, if any. */
+    /** The current writer, if any. A contender of another kind of lock counts as a writer. */
     readonly writer: LockContender | undefined;
     /** The waiters, in arrival order. A session's second writer and the calls after it wait in-process, unlisted. */
     readonly waiters: readonly (LockContender & { readonly mode: "read" | "write" })[];
   }> {
-    const { revision, items } = await listQueue(this.#client, `${this.name}/`, options);
-    const contenders = items.flatMap((kv) => {
-      const side = sideOf(this.name, kv);
-      return side === undefined ? [] : [{ ...toLockContender(toContender(kv)), mode: side }];
-    });
-    const first = contenders.findIndex(({ mode }) => mode === "write");
-    const readers = first === -1 ? contenders : contenders.slice(0, first);
-    const [next, ...others] = contenders.slice(readers.length);
-    const writer = readers.length === 0 ? next : undefined;
-    const waiters = writer === undefined && next !== undefined ? [next, ...others] : others;
-    return { revision, readers, writer, waiters };
+    const { revision, holders, waiters } = await readLockState(this.#client, this.name, options);
+    const withMode = ({ kind, contender }: (typeof waiters)[number]) =>
+      ({ ...contender, mode: kind === "read" ? "read" : "write" }) as const;
+    const held = holders.map(withMode);
+    const readers = held.filter(({ mode }) => mode === "read");
+    return { revision, readers, writer: held.find(({ mode }) => mode === "write"), waiters: waiters.map(withMode) };
   }
 }
 
@@ -107,26 +92,11 @@ class LockSide extends Lockable {
       place: (leaseId): WaiterSpec => ({
         name,
         key: `${name}/${side}/${side}-${uniquePart(this.#sessions.client, leaseId)}`,
-        // Readers wait for earlier writers; writers wait for all earlier keys.
-        waiters: { prefix: side === "read" ? `${name}/write` : `${name}/` },
-        isWaiter: (info) => sideOf(name, info) !== undefined,
-        capacity: 1,
+        // Readers wait for all earlier keys but those of readers; writers wait for all earlier keys.
+        queue: exclusiveQueue(name, { prefix: side === "read" ? `${name}/write` : `${name}/` }),
+        otherKinds: side === "read" ? otherKindsOf(name, side) : [],
       }),
       value: () => describeHolder(this.#sessions.client, this.#label),
     };
   }
-}
-
-/**
- * Matches our keys, Go's, and the flat keys of other libraries. Excludes the keys of nested names, such as
- * `writers`, `write` and `write-cache`.
- */
-const contenderForm = /^(read|write)(?:-[^/]*|\/\1-[^/]*|\/\d+)$/;
-
-/** Returns whether a key is a reader or a writer, or `undefined` if it does not belong to this lock. */
-export function sideOf(name: string, info: KeyWithLease): Side | undefined {
-  const [, side] = (isSessionKey(info) && contenderForm.exec(info.key.slice(name.length + 1))) || [];
-  // The key of the mutex `<name>/write` is its lease ID in hex, which may have no letter. Below 10, that is also decimal.
-  const isNestedMutex = info.leaseId >= 10n && info.key === contenderKey(`${name}/${side}`, info.leaseId);
-  return isNestedMutex ? undefined : (side as Side | undefined);
 }

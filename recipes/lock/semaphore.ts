@@ -17,21 +17,13 @@ import {
 import { checkOptions } from "../../sdk/internal/options.ts";
 import type { WaitDeadline } from "../internal/waiting.ts";
 import type { Claim } from "../ownership/acquire.ts";
-import {
-  describeHolder,
-  isChildKey,
-  isSessionKey,
-  type LockContender,
-  listQueue,
-  toContender,
-  toLockContender,
-  uniquePart,
-} from "../ownership/contenders.ts";
+import { describeHolder, type LockContender, uniquePart } from "../ownership/contenders.ts";
+import { isPermit, otherKindsOf, permitsPrefix } from "../ownership/lock-kinds.ts";
 import { readOldest } from "../ownership/queue-entry.ts";
 import { retryInSession } from "../ownership/session-retry.ts";
-import type { KeyWithLease } from "../ownership/waiter-spec.ts";
 import type { Session } from "../session/session.ts";
 import { type Sessions, sessionsOf } from "../session/session-source.ts";
+import { contenderOf, readLockState } from "./lock-state.ts";
 import { Lockable } from "./lockable.ts";
 import type { LockOptions } from "./mutex.ts";
 import { areCompatible, decodeLimit, decodeSharedLimit, type PermitLimit, sharedLimitKey } from "./permit-limit.ts";
@@ -101,21 +93,9 @@ export class Semaphore extends Lockable {
      */
     readonly waiters: readonly LockContender[];
   }> {
-    const { revision, items } = await listQueue(this.#sessions.client, holdersPrefix(this.name), options);
-    const contenders = items.filter((kv) => this.#isContender(kv));
     const { permits } = this;
-    const holders: LockContender[] = [];
-    const waiters: LockContender[] = [];
-    for (const [ahead, kv] of contenders.entries()) {
-      // Limits differ during a rolling deploy.
-      const limit = decodeLimit(Buffer.from(kv.value))?.permits ?? permits;
-      (ahead < limit ? holders : waiters).push(toLockContender(toContender(kv)));
-    }
-    return { revision, permits, holders, waiters };
-  }
-
-  #isContender(info: KeyWithLease): boolean {
-    return isSessionKey(info) && isChildKey(holdersPrefix(this.name), info.key);
+    const { revision, holders, waiters } = await readLockState(this.#sessions.client, this.name, options, permits);
+    return { revision, permits, holders: holders.map(contenderOf), waiters: waiters.map(contenderOf) };
   }
 
   /** @internal */
@@ -128,11 +108,14 @@ export class Semaphore extends Lockable {
       sessions: this.#sessions,
       place: (leaseId) => ({
         name,
-        key: `${holdersPrefix(name)}${sortableTime(client)}-${uniquePart(client, leaseId)}`,
-        waiters: { prefix: holdersPrefix(name) },
-        isWaiter: (info) => this.#isContender(info),
-        capacity: permits,
-        checkWaiters: (keys) => this.#checkLimits(keys),
+        key: `${permitsPrefix(name)}${sortableTime(client)}-${uniquePart(client, leaseId)}`,
+        queue: {
+          waiters: { prefix: permitsPrefix(name) },
+          isWaiter: (info) => isPermit(name, info),
+          capacity: permits,
+          checkWaiters: (keys) => this.#checkLimits(keys),
+        },
+        otherKinds: otherKindsOf(name, "permit"),
       }),
       // A local caller with another limit must reach the server, which shows the conflict.
       localLimit: { name: `${name}/holders/${permits}/`, count: permits },
@@ -146,7 +129,7 @@ export class Semaphore extends Lockable {
    * behind it fail. This also covers the contenders whose limit is in the shared key, and deletes that key once unused.
    */
   async #checkBeforeJoining(session: Session, deadline: WaitDeadline): Promise<void> {
-    const holders = { prefix: holdersPrefix(this.name) };
+    const holders = { prefix: permitsPrefix(this.name) };
     const key = sharedLimitKey(this.name);
     const read = this.#sessions.client.txn().then(readOldest(holders), op.get(key, { codec: bytesCodec }));
     const { responses } = await retryInSession(session, deadline, (signal) => read.commit({ signal }));
@@ -161,7 +144,7 @@ export class Semaphore extends Lockable {
   /** If contenders disagreed, there could be more holders than some of them allow. */
   #checkLimits(keys: readonly KeyValue<Uint8Array>[], shared?: PermitLimit): void {
     for (const kv of keys) {
-      const other = this.#isContender(kv) ? (decodeLimit(kv.value) ?? shared) : undefined;
+      const other = isPermit(this.name, kv) ? (decodeLimit(kv.value) ?? shared) : undefined;
       if (other === undefined || areCompatible(this.#limit, other)) continue;
       throw new QuorateError(
         "CONFLICT",
@@ -178,5 +161,3 @@ function checkedPermits(count: number, name: string): number {
 }
 
 const sortableTime = ({ clock }: Client): string => Math.floor(clock.wallMs()).toString(16).padStart(11, "0");
-
-const holdersPrefix = (name: string): string => `${name}/holders/`;

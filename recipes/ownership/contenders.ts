@@ -9,7 +9,7 @@ import { parseFields } from "../../sdk/internal/json-fields.ts";
 import { checkType } from "../../sdk/internal/options.ts";
 import { formatLeaseId } from "../../sdk/internal.ts";
 import { readFromCluster } from "../internal/waiting.ts";
-import type { KeyWithLease, WaiterSpec } from "./waiter-spec.ts";
+import type { KeyWithLease } from "./waiter-spec.ts";
 
 export const queuePrefix = (name: string): string => `${name}/`;
 
@@ -39,15 +39,6 @@ export const isSessionKey = ({ key, leaseId, version }: KeyWithLease): boolean =
 
 /** Returns whether a key under `prefix` is directly under it. A deeper key belongs to a nested name. */
 export const isChildKey = (prefix: string, key: string): boolean => !key.includes("/", prefix.length);
-
-/** Returns the waiter spec of a mutex or election. */
-export const waiterSpecOf = (name: string, leaseId: bigint): WaiterSpec => ({
-  name,
-  key: contenderKey(name, leaseId),
-  waiters: { prefix: queuePrefix(name) },
-  isWaiter: (info) => isContender(name, info),
-  capacity: 1,
-});
 
 /** Returns a key suffix that is unique to one acquisition. */
 export const uniquePart = (client: Client, leaseId: bigint): string =>

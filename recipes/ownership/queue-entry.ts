@@ -3,7 +3,8 @@
 // - The key is created only if absent, under the session's lease. Its create revision is its position in the queue.
 // - The entry is the owner when a single linearizable read shows its key at the original create revision and no
 //   blocking key before it. Existence alone is not enough: the key may have been deleted and recreated behind other
-//   waiters. A txn that creates the key only if the queue is empty shows the same.
+//   waiters. A txn that creates the key only if the queue is empty shows the same. An entry with several queues passes
+//   them in turn, because no key can appear before its own later.
 // - Later entries of the session reuse the key, so every delete names a revision, and an entry only takes a key that one
 //   of its own requests has created. A late delete therefore matches no later entry, and no token is repeated.
 // - A waiter that gives up deletes its key, and returns only once the delete is confirmed or reported as unconfirmed.
@@ -27,13 +28,20 @@ import {
   remainingBlockers,
   toBlockers,
   type WaiterSpec,
+  type WaitQueue,
 } from "./waiter-spec.ts";
 
 interface Position {
   /** Revision of the read. */
   readonly revision: bigint;
-  /** `undefined` if nothing blocks this entry, which is then the owner. */
+  /** `undefined` if nothing in the queue blocks this entry. */
   readonly blockers: Blockers | undefined;
+}
+
+interface Joined {
+  readonly revision: bigint;
+  /** One for each queue that blocks the entry. Without any, it is the owner. */
+  readonly blocked: readonly Blockers[];
 }
 
 /** What a release found: the key still existed, it was already gone, or the session was lost before a response. */
@@ -88,7 +96,7 @@ export class QueueEntry {
    * by mod revision, so it would overlook a key that was rewritten after its own was created.
    */
   rewriteIfLast() {
-    const isLast = compare(this.#place.waiters).createRevision("<", this.#createRevision + 1n);
+    const isLast = compare(this.#place.queue.waiters).createRevision("<", this.#createRevision + 1n);
     return this.session.client
       .txn()
       .if(this.isOwn(), isLast)
@@ -97,32 +105,37 @@ export class QueueEntry {
 
   /** Returns a read-only txn that succeeds if every key in the queue has been rewritten, and so stands for a batch. */
   ifAllRewritten() {
-    return this.session.client.txn().if(compare(this.#place.waiters).version(">", 1n));
+    return this.session.client.txn().if(compare(this.#place.queue.waiters).version(">", 1n));
   }
 
   // --- joining ---
 
   /** Creates the key. With `isOnlyIfFree`, returns `undefined` if the entry is blocked; the caller must then leave. */
-  async join(value: string, deadline: WaitDeadline, isOnlyIfFree: boolean): Promise<Position | undefined> {
+  async join(value: string, deadline: WaitDeadline, isOnlyIfFree: boolean): Promise<Joined | undefined> {
     this.#value = value;
     this.#localLock = tryAcquireLocalLock(this.session, this.key);
     if (this.#localLock === undefined) throw this.#conflictError();
     if (!isOnlyIfFree)
       return this.session.emptyJoins >= minEmptyJoins ? this.#joinEmpty(deadline) : this.#join(deadline);
     // "Fewer than N holders" cannot be expressed as a compare, so a semaphore joins, checks, and leaves if it is full.
-    const isShared = this.#place.capacity > 1;
+    const isShared = this.#place.queue.capacity > 1;
     if (isShared && (await this.#isFull(deadline))) return undefined;
-    const position = await this.#join(deadline, !isShared);
-    return position?.blockers === undefined ? position : undefined;
+    const joined = await this.#join(deadline, !isShared);
+    return joined?.blocked.length === 0 ? joined : undefined;
+  }
+
+  get #queues(): readonly WaitQueue[] {
+    const { queue, otherKinds = [] } = this.#place;
+    return [queue, ...otherKinds];
   }
 
   /** Joins without reading the queue if it is empty, and as usual otherwise. */
-  async #joinEmpty(deadline: WaitDeadline): Promise<Position | undefined> {
+  async #joinEmpty(deadline: WaitDeadline): Promise<Joined | undefined> {
     const { client, id: leaseId } = this.session;
     // A reader's key is outside the range that it waits for.
     const attempt = client
       .txn()
-      .if(compare(this.key).missing(), compare(this.#place.waiters).missing())
+      .if(compare(this.key).missing(), ...this.#queues.map(({ waiters }) => compare(waiters).missing()))
       .then(op.put(this.key, this.#value, { leaseId }));
     const { succeeded, revision } = await this.#commitJoin(deadline, (signal) => attempt.commit({ signal }));
     if (!succeeded) {
@@ -130,7 +143,7 @@ export class QueueEntry {
       return this.#join(deadline);
     }
     this.#createRevision = revision;
-    return { revision, blockers: undefined };
+    return { revision, blocked: [] };
   }
 
   /** The caller's signal does not cancel this request: we need the response to know whether there is a key to delete. */
@@ -140,30 +153,37 @@ export class QueueEntry {
     });
   }
 
-  async #join(deadline: WaitDeadline, isOnlyIfEmpty = false): Promise<Position | undefined> {
+  async #join(deadline: WaitDeadline, isOnlyIfEmpty = false): Promise<Joined | undefined> {
     const { client, id: leaseId } = this.session;
-    const { waiters, checkWaiters } = this.#place;
-    const nearest = this.#readWaiters(minLookBack);
+    const queues = this.#queues;
+    const { waiters, isWaiter, checkWaiters } = this.#place.queue;
+    const nearest = queues.map((queue) => readWaiters(queue, minLookBack));
     // The nearest keys alone might all belong to callers that are about to fail the same check.
     const oldest = checkWaiters === undefined ? [] : [readOldest(waiters)];
     const attempt = client
       .txn()
       .if(compare(this.key).missing(), ...(isOnlyIfEmpty ? [compare(waiters).missing()] : []))
-      .then(op.put(this.key, this.#value, { leaseId }), nearest, ...oldest)
-      .else(op.get(this.key, { codec: anyValue }), nearest);
+      .then(op.put(this.key, this.#value, { leaseId }), ...nearest, ...oldest)
+      .else(op.get(this.key, { codec: anyValue }), nearest[0]!);
     const result = await this.#commitJoin(deadline, (signal) => attempt.commit({ signal }));
     if (result.succeeded) {
-      const [, page, head] = result.responses;
-      const keys = page.items;
+      const [, ...pages] = result.responses;
+      const keys = pages.flatMap(({ items }) => items);
       this.#createRevision = result.revision;
       this.#checkOwnKey(keys);
-      checkWaiters?.(head!.items);
+      checkWaiters?.(pages.at(-1)!.items);
       this.session.emptyJoins = keys.every(({ key }) => key === this.key) ? this.session.emptyJoins + 1 : 0;
-      return { revision: result.revision, blockers: await this.#findBlockers(page, minLookBack, deadline) };
+      const blocked: Blockers[] = [];
+      for (const [at, queue] of queues.entries()) {
+        if (pages[at]!.items.length === 0) continue;
+        const blockers = await this.#findBlockers(queue, pages[at]!, minLookBack, deadline);
+        if (blockers !== undefined) blocked.push(blockers);
+      }
+      return { revision: result.revision, blocked };
     }
     const [own, { items: keys }] = result.responses;
     // Without the own key, `isOnlyIfEmpty` has failed. If the range holds only unrelated keys, join normally.
-    if (own === undefined) return keys.some((info) => this.#place.isWaiter(info)) ? undefined : this.#join(deadline);
+    if (own === undefined) return keys.some((info) => isWaiter(info)) ? undefined : this.#join(deadline);
     if (own.leaseId !== leaseId) throw this.#conflictError();
     if (this.#localLock?.hasUnknownWrite) {
       // The key may be an earlier entry's, with its value and token, and with a delete in flight.
@@ -173,15 +193,17 @@ export class QueueEntry {
     }
     if (!this.#hasUnknownWrite) throw this.#conflictError();
     this.#createRevision = own.createRevision;
-    return this.#readPosition(deadline);
+    const positions = await Promise.all(queues.map((queue) => this.#readPosition(queue, deadline)));
+    return { revision: positions[0]!.revision, blocked: positions.flatMap(({ blockers }) => blockers ?? []) };
   }
 
   /** Reads whether a semaphore is full, which avoids creating a key for a `tryAcquire` that would fail. */
   async #isFull(deadline: WaitDeadline): Promise<boolean> {
     const { client } = this.session;
-    const look = client.txn().then(this.#readWaiters(minLookBack));
+    const { queue } = this.#place;
+    const look = client.txn().then(readWaiters(queue, minLookBack));
     const { responses } = await retryInSession(this.session, deadline, (signal) => look.commit({ signal }));
-    return (await this.#findBlockers(responses[0]!, minLookBack, deadline)) !== undefined;
+    return (await this.#findBlockers(queue, responses[0]!, minLookBack, deadline)) !== undefined;
   }
 
   /** For a key that none of our requests can have created. Taking it would silently share the lock. */
@@ -195,22 +217,25 @@ export class QueueEntry {
   // --- waiting ---
 
   /** Waits until nothing blocks the entry, and returns the revision at which that was observed. */
-  async waitForTurn(joined: Position, deadline: WaitDeadline): Promise<bigint> {
-    let position = joined;
-    while (position.blockers !== undefined) position = await this.#advance(position.blockers, deadline);
-    return position.revision;
+  async waitForTurn(joined: Joined, deadline: WaitDeadline): Promise<bigint> {
+    let { revision } = joined;
+    for (const first of joined.blocked) {
+      let blockers: Blockers | undefined = first;
+      while (blockers !== undefined) ({ revision, blockers } = await this.#advance(blockers, deadline));
+    }
+    return revision;
   }
 
   /** Waits until the keys that block this entry may be gone, and returns its next position. */
   async #advance(blockers: Blockers, deadline: WaitDeadline): Promise<Position> {
     const { client, ended } = this.session;
-    const { predecessor } = blockers;
+    const { queue, predecessor } = blockers;
     // The read is skipped while the predecessor exists. Its session may create the same key again, behind ours.
     const isGone = predecessor && compare(predecessor.keyBytes).createRevision("!=", predecessor.createRevision);
-    const read = isGone === undefined ? this.#positionRead() : this.#positionRead().if(isGone);
+    const read = isGone === undefined ? this.#positionRead(queue) : this.#positionRead(queue).if(isGone);
     using scope = anySignal(ended, deadline.over);
     const waited = predecessor && (await waitInMember(read, scope));
-    if (waited?.succeeded) return this.#toPosition(waited.responses, waited.revision, deadline);
+    if (waited?.succeeded) return this.#toPosition(queue, waited.responses, waited.revision, deadline);
     // etcd serves a watch that starts in the past only every 100 ms. This one starts now, and a read covers the gap.
     await using watch = watchDeletes(client, blockers, { signal: scope.signal, ref: true });
     // Reading the watch reports its failure.
@@ -218,49 +243,44 @@ export class QueueEntry {
     const { succeeded, responses, revision } = await retryInSession(this.session, deadline, () =>
       read.commit({ signal: scope }),
     );
-    const position = succeeded ? await this.#toPosition(responses, revision, deadline) : { revision, blockers };
+    const position = succeeded ? await this.#toPosition(queue, responses, revision, deadline) : { revision, blockers };
     const remaining = remainingBlockers(blockers, position.blockers);
     if (remaining === undefined) return position;
     // A lagging member may report the deletion of an earlier key of the same name, so only a read decides.
     await awaitWatch(untilDeleted(watch, remaining), deadline, scope.signal);
-    return this.#readPosition(deadline);
+    return this.#readPosition(queue, deadline);
   }
 
-  async #readPosition(deadline: WaitDeadline): Promise<Position> {
-    const read = this.#positionRead();
+  async #readPosition(queue: WaitQueue, deadline: WaitDeadline): Promise<Position> {
+    const read = this.#positionRead(queue);
     const { responses, revision } = await retryInSession(this.session, deadline, (signal) => read.commit({ signal }));
-    return this.#toPosition(responses, revision, deadline);
+    return this.#toPosition(queue, responses, revision, deadline);
   }
 
   /** Returns the txn that reads the own key and the keys before it at one revision. */
-  #positionRead() {
-    const before = this.#readWaiters(lookBack(this.#place), this.#createRevision - 1n);
+  #positionRead(queue: WaitQueue) {
+    const before = readWaiters(queue, lookBack(queue), this.#createRevision - 1n);
     return this.session.client.txn().then(op.get(this.key, { codec: anyValue }), before);
   }
 
   /** Verifies the own key and finds the blocking keys. */
   async #toPosition(
+    queue: WaitQueue,
     [own, ahead]: readonly [own?: KeyWithLease | undefined, ahead?: ListResult<Uint8Array>],
     revision: bigint,
     deadline: WaitDeadline,
   ): Promise<Position> {
     if (own?.createRevision !== this.#createRevision) throw this.#removedError();
-    return { revision, blockers: await this.#findBlockers(ahead!, lookBack(this.#place), deadline) };
+    return { revision, blockers: await this.#findBlockers(queue, ahead!, lookBack(queue), deadline) };
   }
 
   #removedError(): QuorateError {
     return new QuorateError("REMOVED", `failed to acquire ${this.name}: key ${this.key} was deleted while waiting`);
   }
 
-  /** Reads up to `limit` keys, newest first. Only a full read returns the leases that identify waiters. */
-  #readWaiters(limit: number, maxCreateRevision?: bigint) {
-    const filter = maxCreateRevision === undefined ? {} : { createRevision: { max: maxCreateRevision } };
-    return op.list(this.#place.waiters, { codec: anyValue, sort: newestFirst, limit, ...filter });
-  }
-
   /** Fails closed if our own key looks like plain data in a response, because every other waiter would too. */
   #checkOwnKey(keys: readonly KeyWithLease[]): void {
-    if (!keys.some((info) => info.key === this.key && !this.#place.isWaiter(info))) return;
+    if (!keys.some((info) => info.key === this.key && !this.#place.queue.isWaiter(info))) return;
     throw new QuorateError(
       "UNIMPLEMENTED",
       `failed to acquire ${this.name}: the server returned ${this.key} without its lease. ` +
@@ -270,22 +290,22 @@ export class QueueEntry {
 
   /** Finds the blocking keys, given a read with the limit `firstSize`. Reads older pages as long as too few are found. */
   async #findBlockers(
+    queue: WaitQueue,
     first: ListResult<Uint8Array>,
     firstSize: number,
     deadline: WaitDeadline,
   ): Promise<Blockers | undefined> {
-    const place = this.#place;
     const isOlder = (info: KeyWithLease) => this.#createRevision === 0n || info.createRevision < this.#createRevision;
     // A count that ends at the limit, or one key later, may come from a server that stops counting there.
     const isCounted = first.count > firstSize + 1;
-    const hasRoom = isCounted && first.count - first.items.filter((info) => !isOlder(info)).length < place.capacity;
+    const hasRoom = isCounted && first.count - first.items.filter((info) => !isOlder(info)).length < queue.capacity;
     let ahead: KeyWithLease[] = [];
     let pageSize = firstSize;
     for (let page = first.items; ; ) {
-      warnOfData(this.session.client, place, page);
-      place.checkWaiters?.(page);
-      ahead = ahead.concat(page.filter((info) => isOlder(info) && place.isWaiter(info)));
-      if (ahead.length >= place.capacity) return toBlockers(place, ahead);
+      warnOfData(this.session.client, this.#place, queue, page);
+      queue.checkWaiters?.(page);
+      ahead = ahead.concat(page.filter((info) => isOlder(info) && queue.isWaiter(info)));
+      if (ahead.length >= queue.capacity) return toBlockers(queue, ahead);
       const last = page.at(-1);
       if (hasRoom || page.length < pageSize || last === undefined || last.createRevision <= 1n) return undefined;
       // Keys created by one transaction share a revision and can span pages, so the next page repeats that revision.
@@ -293,10 +313,13 @@ export class QueueEntry {
       // Small pages grow too, because etcd sorts the whole range for each one.
       const pageBytes = page.reduce((sum, { keyBytes, value }) => sum + keyBytes.length + value.length, 0);
       if (page[0]?.createRevision === last.createRevision || pageBytes < smallPageBytes) pageSize *= 2;
-      pageSize = Math.max(pageSize, lookBack(place));
+      pageSize = Math.max(pageSize, lookBack(queue));
       // Reading at the current revision is safe: older keys can be deleted, but no new key can have an older create
       // revision.
-      const further = this.session.client.txn().if(this.isOwn()).then(this.#readWaiters(pageSize, last.createRevision));
+      const further = this.session.client
+        .txn()
+        .if(this.isOwn())
+        .then(readWaiters(queue, pageSize, last.createRevision));
       const result = await retryInSession(this.session, deadline, (signal) => further.commit({ signal }));
       if (!result.succeeded) throw this.#removedError();
       page = result.responses[0].items;
@@ -423,6 +446,12 @@ const waitingReadTimeoutMs = 2000;
 const smallPageBytes = 64 * 1024;
 const newestFirst = { by: "createRevision", order: "descending" } as const;
 
+/** Reads up to `limit` keys, newest first. Only a full read returns the leases that identify waiters. */
+function readWaiters({ waiters }: WaitQueue, limit: number, maxCreateRevision?: bigint) {
+  const filter = maxCreateRevision === undefined ? {} : { createRevision: { max: maxCreateRevision } };
+  return op.list(waiters, { codec: anyValue, sort: newestFirst, limit, ...filter });
+}
+
 /** Reads the head of a wait queue. */
 export const readOldest = (waiters: KeyRange) =>
   op.list(waiters, { codec: anyValue, sort: { by: "createRevision", order: "ascending" }, limit: minLookBack });
@@ -433,8 +462,11 @@ const maxWarned = 100;
 /**
  * Warns about data under a lock's prefix. It does not block this client, but silently blocks etcdctl and Go clients.
  */
-function warnOfData(client: WarningSource, { name, key, isWaiter }: WaiterSpec, keys: readonly KeyWithLease[]): void {
-  const data = keys.find(({ leaseId }) => leaseId === 0n);
+function warnOfData(client: WarningSource, place: WaiterSpec, queue: WaitQueue, keys: readonly KeyWithLease[]): void {
+  const { name, key } = place;
+  const { isWaiter } = queue;
+  // Other clients do not read the ranges of other kinds.
+  const data = keys.find((info) => info.leaseId === 0n && (queue === place.queue || isWaiter(info)));
   if (data === undefined || warned.has(name) || warned.size >= maxWarned) return;
   warned.add(name);
   if (isWaiter(data)) {

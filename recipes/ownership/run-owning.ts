@@ -38,6 +38,16 @@ export async function runOwning<T>(owned: readonly Ownership[], body: () => Prom
   return result.value;
 }
 
+/** Returns `result`, through which the application uses `owned` without a callback. Releases them if that is refused. */
+export function handOver<T>(owned: readonly Ownership[], result: T): T | Promise<never> {
+  try {
+    for (const one of owned) one.hold();
+    return result;
+  } catch (error) {
+    return releaseAfter(error, owned).then((failure) => Promise.reject(failure));
+  }
+}
+
 /** Releases what a failed call has acquired. Returns `error`, with an unknown outcome if a key may be left. */
 export async function releaseAfter(error: unknown, owned: readonly Ownership[]): Promise<unknown> {
   const releases = await Promise.allSettled(owned.map((one) => one.release()));

@@ -1,6 +1,6 @@
 // Waits for keys to be deleted. Waiters use it for their predecessors, and holders for their own key.
 import { type Client, CompactedError, type Watch } from "../../sdk/index.ts";
-import type { Blockers } from "./waiter-spec.ts";
+import type { Deletions } from "./waiter-spec.ts";
 
 export interface WaitDeleteOptions {
   readonly signal: AbortSignal;
@@ -9,8 +9,12 @@ export interface WaitDeleteOptions {
 }
 
 /** Without `startRevision`, the watch starts after the revision that its member has reached, which may be an old one. */
-export const watchDeletes = (client: Client, { range }: Blockers, options: WaitDeleteOptions, startRevision?: bigint) =>
-  client.watch(range, { startRevision, only: "delete", resync: "error", signal: options.signal, ref: options.ref });
+export const watchDeletes = (
+  client: Client,
+  { range }: Deletions,
+  options: WaitDeleteOptions,
+  startRevision?: bigint,
+) => client.watch(range, { startRevision, only: "delete", resync: "error", signal: options.signal, ref: options.ref });
 
 /**
  * Reads `watch` until `count` of the blocking keys are deleted, and closes it. Returns `false` if the watch is
@@ -18,7 +22,7 @@ export const watchDeletes = (client: Client, { range }: Blockers, options: WaitD
  *
  * Rejects with any other watch error, which says nothing about the keys.
  */
-export async function untilDeleted(watch: Watch, { ahead, count }: Blockers): Promise<boolean> {
+export async function untilDeleted(watch: Watch, { ahead, count }: Deletions): Promise<boolean> {
   let left = count;
   try {
     for await (const { events } of watch) {
@@ -33,5 +37,5 @@ export async function untilDeleted(watch: Watch, { ahead, count }: Blockers): Pr
 }
 
 /** Like {@link untilDeleted}, for exactly the deletions after `revision`. Its caller can therefore trust `true`. */
-export const waitDelete = (client: Client, blockers: Blockers, revision: bigint, options: WaitDeleteOptions) =>
-  untilDeleted(watchDeletes(client, blockers, options, revision + 1n), blockers);
+export const waitDelete = (client: Client, deletions: Deletions, revision: bigint, options: WaitDeleteOptions) =>
+  untilDeleted(watchDeletes(client, deletions, options, revision + 1n), deletions);

@@ -10,6 +10,12 @@ export interface WaiterSpec {
   readonly name: string;
   /** The waiter's own key. */
   readonly key: string;
+  readonly queue: WaitQueue;
+  /** The queues of other kinds of lock, if `queue` does not include them. The waiter must pass each of them too. */
+  readonly otherKinds?: readonly WaitQueue[];
+}
+
+export interface WaitQueue {
   /** The range that contains the keys that can block this waiter. */
   readonly waiters: KeyRange;
   /** Returns whether a key in that range belongs to a holder or waiter, as opposed to unrelated data. */
@@ -21,19 +27,23 @@ export interface WaiterSpec {
 }
 
 /** The deletions to wait for before reading the queue again. */
-export interface Blockers {
+export interface Blockers extends Deletions {
+  readonly queue: WaitQueue;
+  /** The key to wait for, if there is only one. */
+  readonly predecessor?: KeyWithLease;
+}
+
+export interface Deletions {
   /** The range to watch. */
   readonly range: Key | KeyRange;
   /** The keys ahead of the waiter. */
   readonly ahead: ReadonlySet<string>;
   /** How many of those keys must be deleted. */
   readonly count: number;
-  /** The key to wait for, if there is only one. */
-  readonly predecessor?: KeyWithLease;
 }
 
 /** Returns the part of `earlier` that a later read still found, or `undefined` if enough of those keys are gone. */
-export function remainingBlockers(earlier: Blockers, later: Blockers | undefined): Blockers | undefined {
+export function remainingBlockers(earlier: Blockers, later: Blockers | undefined): Deletions | undefined {
   const ahead = new Set([...earlier.ahead].filter((key) => later?.ahead.has(key)));
   const count = earlier.count - (earlier.ahead.size - ahead.size);
   return count > 0 ? { range: earlier.range, ahead, count } : undefined;
@@ -43,7 +53,7 @@ export function remainingBlockers(earlier: Blockers, later: Blockers | undefined
 export const minLookBack = 8;
 
 /** Returns how many preceding keys a waiter reads. With twice the capacity, releases wake it at most once in vain. */
-export const lookBack = ({ capacity }: WaiterSpec): number => Math.max(minLookBack, Math.min(2 * capacity, 2 ** 31));
+export const lookBack = ({ capacity }: WaitQueue): number => Math.max(minLookBack, Math.min(2 * capacity, 2 ** 31));
 
 /**
  * Returns what a waiter must wait for, given at least `capacity` of the contenders just before it, newest first.
@@ -51,11 +61,14 @@ export const lookBack = ({ capacity }: WaiterSpec): number => Math.max(minLookBa
  * With capacity 1, only the immediate predecessor is watched, so that a release wakes a single waiter. Otherwise the
  * watch covers the smallest range that contains the keys.
  */
-export function toBlockers({ capacity }: WaiterSpec, ahead: readonly KeyWithLease[]): Blockers {
+export function toBlockers(queue: WaitQueue, ahead: readonly KeyWithLease[]): Blockers {
+  const { capacity } = queue;
   const nearest = ahead[0]!;
-  if (capacity === 1) return { range: nearest.keyBytes, ahead: new Set([nearest.key]), count: 1, predecessor: nearest };
+  if (capacity === 1)
+    return { queue, range: nearest.keyBytes, ahead: new Set([nearest.key]), count: 1, predecessor: nearest };
   const sorted = ahead.map(({ keyBytes }) => keyBytes).sort(Buffer.compare);
   return {
+    queue,
     range: { from: sorted[0]!, to: Uint8Array.from([...sorted.at(-1)!, 0]) },
     ahead: new Set(ahead.map(({ key }) => key)),
     count: ahead.length - capacity + 1,

@@ -32,6 +32,7 @@ import { type Acquired, acquire, type Claim } from "../../ownership/acquire.ts";
 import { checkedName, describeHolder, isChildKey, isSessionKey, uniquePart } from "../../ownership/contenders.ts";
 import { Ownership } from "../../ownership/ownership.ts";
 import type { QueueEntry } from "../../ownership/queue-entry.ts";
+import { handOver } from "../../ownership/run-owning.ts";
 import { retryInSession } from "../../ownership/session-retry.ts";
 import { waitDelete } from "../../ownership/wait-delete.ts";
 import { type Sessions, sessionsOf } from "../../session/session-source.ts";
@@ -108,15 +109,14 @@ export class DoubleBarrier {
       place: (leaseId) => ({
         name,
         key: waitersPrefix(name) + uniquePart(this.#sessions.client, leaseId),
-        waiters: { prefix: waitersPrefix(name) },
-        isWaiter: isSessionKey,
         // Joining never blocks on earlier keys. The wait for the other participants happens in `complete`.
-        capacity: Number.POSITIVE_INFINITY,
+        queue: { waiters: { prefix: waitersPrefix(name) }, isWaiter: isSessionKey, capacity: Number.POSITIVE_INFINITY },
       }),
       value: () => describeHolder(this.#sessions.client, this.#label),
       complete: (entry, deadline) => this.#untilReady(entry, deadline),
     };
-    return new BarrierHandle(await acquire(claim, options));
+    const handle = new BarrierHandle(await acquire(claim, options));
+    return handOver([handle], handle);
   }
 
   /** Waits until the round is full and returns the revision of the ready key. */

@@ -95,7 +95,7 @@ export async function runOnce(
   const remaining = startTimeout(client.clock, waitOptions);
   const readOptions = hasZeroTimeout(waitOptions) ? { ...waitOptions, timeout: cleanupTimeoutMs } : waitOptions;
   if (await isDone(client, name, readOptions)) return false;
-  const lock = await mutex.acquire(remaining());
+  const lock = await mutex.acquireForRecipe(remaining());
   const runTask = async (): Promise<boolean> => {
     try {
       if (await isDone(client, name, { signal: lock.endSignal })) return false;

@@ -12,6 +12,7 @@ import {
   QuorateError,
   type Txn,
 } from "../../../sdk/index.ts";
+import { onAbort } from "../../../sdk/internal/abort.ts";
 import { checkCallOptions } from "../../../sdk/internal/options.ts";
 import { createDeadlineSignal, type DeadlineSignal, formatLeaseId, toMs } from "../../../sdk/internal.ts";
 import { OwnershipLostError, reasonOf } from "../../errors.ts";
@@ -81,6 +82,7 @@ export class QueueItem<T = string> implements AsyncDisposable {
   #settling: Promise<{ readonly error: unknown } | undefined> | undefined;
   /** The settlements that were sent without a response. */
   readonly #unconfirmed = new Set<Settlement>();
+  #endHold: (() => void) | undefined;
 
   /** @internal */
   constructor(context: QueueContext, claim: Claim, value: T) {
@@ -95,7 +97,7 @@ export class QueueItem<T = string> implements AsyncDisposable {
 
   /**
    * Aborts when the item will be redelivered: the session has ended, the consumer's `runTimeout` has elapsed, or the
-   * consumer was closed and its grace period has elapsed. Reading `aborted` checks the session deadline first.
+   * consumer or the service was closed and its grace period has elapsed. Reading `aborted` checks the session deadline first.
    */
   get signal(): AbortSignal {
     return this.#deadlineSignal.signal;
@@ -207,6 +209,21 @@ export class QueueItem<T = string> implements AsyncDisposable {
   /** Releases the item unless it is settled. */
   async [Symbol.asyncDispose](): Promise<void> {
     if (!this.#isSettled) await this.release();
+  }
+
+  /**
+   * @internal Makes closing the service wait until the item is settled. It is for an item without a consumer.
+   * @throws {ClosedError} The service no longer waits for new items.
+   */
+  hold(): void {
+    const { session } = this.#claim;
+    const interrupt = (reason: Error): void => this.abort(reason);
+    const end = session.client.work.hold({ label: this.#subject, leaseId: session.id, interrupt });
+    const stopListening = onAbort(session.ended, end);
+    this.#endHold = () => {
+      stopListening();
+      end();
+    };
   }
 
   /** @internal Returns a transaction condition that holds only while this delivery's claim exists. */
@@ -337,6 +354,7 @@ export class QueueItem<T = string> implements AsyncDisposable {
       if (!isSettled) return;
       session.signal.removeEventListener("abort", this.#checkSession);
       end();
+      this.#endHold?.();
     };
     this.#settling = settling.then(
       () => {

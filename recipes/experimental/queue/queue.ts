@@ -234,14 +234,21 @@ export class Queue<T = string> {
 
   /**
    * Takes the next item, waiting for one if the queue is empty. The caller must settle it; see {@link QueueItem}. With
-   * `timeout: 0`, only an item that is already available is returned.
+   * `timeout: 0`, only an item that is already available is returned. Closing a service waits until the item is settled.
    *
    * @throws {TimeoutError} `timeout` (default: none) elapsed. `AbortError` if `signal` aborted.
    * @throws {ClosedError} The client is closed.
    */
-  take(options: CallOptions = {}): Promise<QueueItem<T>> {
+  async take(options: CallOptions = {}): Promise<QueueItem<T>> {
     BacklogMonitor.shared(this.#context).checkIfDue();
-    return this.#source.take(options);
+    const item = await this.#source.take(options);
+    try {
+      item.hold();
+    } catch (error) {
+      await item.abandon();
+      throw error;
+    }
+    return item;
   }
 
   /**

@@ -1,15 +1,8 @@
 // Explains a mutex, read-write lock or semaphore. The key layout determines the type.
 import { ReadWriteLock, Semaphore } from "../../../../recipes/index.ts";
 import { decodeLimit, decodeSharedLimit, sharedLimitKey } from "../../../../recipes/lock/permit-limit.ts";
-import { sideOf } from "../../../../recipes/lock/read-write-lock.ts";
-import {
-  isChildKey,
-  isContender,
-  isSessionKey,
-  jobOf,
-  type LockContender,
-  toLockContender,
-} from "../../../../recipes/ownership/contenders.ts";
+import { isContender, jobOf, type LockContender, toLockContender } from "../../../../recipes/ownership/contenders.ts";
+import { isPermit, kindOf, sideOf } from "../../../../recipes/ownership/lock-kinds.ts";
 import type { KeyWithLease } from "../../../../recipes/ownership/waiter-spec.ts";
 import { bytesCodec } from "../../../../sdk/index.ts";
 import { shellQuotePositional } from "../../../lib/shell-quote.ts";
@@ -91,10 +84,7 @@ export async function explainLock(context: ExplainContext): Promise<Explanation 
   return { kind: "lock", name, isThere: true, findings, parties: participants };
 }
 
-const isOfLock = (name: string, info: KeyWithLease): boolean =>
-  isContender(name, info) ||
-  sideOf(name, info) !== undefined ||
-  (isSessionKey(info) && /^holders\/[^/]+$/.test(info.key.slice(name.length + 1)));
+const isOfLock = (name: string, info: KeyWithLease): boolean => kindOf(name, info) !== undefined;
 
 async function readMutex(context: ExplainContext, below: KeysBelow): Promise<Queue | undefined> {
   const contenders = await readWaitQueue(context, below);
@@ -126,10 +116,7 @@ async function readSemaphore(
   { client, name, signal }: ExplainContext,
   keys: readonly KeyWithLease[],
 ): Promise<Queue | undefined> {
-  const prefix = `${name}/holders/`;
-  const contenders = keys.filter(
-    (info) => info.key.startsWith(prefix) && isChildKey(prefix, info.key) && isSessionKey(info),
-  );
+  const contenders = keys.filter((info) => isPermit(name, info));
   const read = async (key: string) => (await client.kv.get(key, { codec: bytesCodec, signal }))?.value;
   const newest = contenders.sort((a, b) => (a.createRevision < b.createRevision ? 1 : -1)).slice(0, maxListed);
   const values = await Promise.all(newest.map(({ key }) => read(key)));

@@ -19,18 +19,27 @@ import { type App, changesOf, isOutage, type Workload } from "./app.ts";
 type Owned = Pick<HeldLock, "name" | "key" | "token" | "signal" | "session" | "ifOwner" | "commit" | "release">;
 type Wait = { readonly timeout?: number };
 
-type Contender = Pick<App, "client" | "host" | "pick"> & { readonly options: { readonly session: SessionOptions } };
+type Contender = Pick<App, "client" | "host" | "pick"> & {
+  readonly options: { readonly session: SessionOptions };
+  /** The name that all kinds use. Default: each has its own. */
+  readonly name: string | undefined;
+};
 
 const mutex = ({ client, options }: Contender, name: string) => new Mutex(client, `locks/${name}`, options);
-const readWrite = ({ client, options }: Contender) => new ReadWriteLock(client, "locks/rw", options);
+const bothMutexes = (app: Contender) =>
+  (app.pick([true, false]) ? ["x", "y"] : ["y", "x"]).map((name) => mutex(app, name));
+const readWrite = ({ client, options, name = "rw" }: Contender) => new ReadWriteLock(client, `locks/${name}`, options);
+const semaphore = ({ client, options, name = "s" }: Contender) =>
+  new Semaphore(client, `locks/${name}`, { ...options, permits: 2 });
+const election = ({ client, options, name = "leader" }: Contender) => new Election(client, `locks/${name}`, options);
 
 /** How each kind is acquired, and its holder's share of the lock. The shares of concurrent holders add up to at most 1. */
 const kinds: Record<string, readonly [share: number, acquire: (app: Contender, wait: Wait) => Promise<Owned>]> = {
-  mutex: [1, (app, wait) => mutex(app, app.pick(["x", "y"])).acquire(wait)],
-  election: [1, (app, wait) => new Election(app.client, "locks/leader", app.options).campaign(app.host, wait)],
+  mutex: [1, (app, wait) => mutex(app, app.name ?? app.pick(["x", "y"])).acquire(wait)],
+  election: [1, (app, wait) => election(app).campaign(app.host, wait)],
   read: [1 / 64, (app, wait) => readWrite(app).read.acquire(wait)],
   write: [1, (app, wait) => readWrite(app).write.acquire(wait)],
-  semaphore: [1 / 2, (app, wait) => new Semaphore(app.client, "locks/s", { ...app.options, permits: 2 }).acquire(wait)],
+  semaphore: [1 / 2, (app, wait) => semaphore(app).acquire(wait)],
 };
 
 interface Holder {
@@ -47,7 +56,7 @@ type Belief = Holder & { readonly fromMs: number; untilMs: number };
 
 /** Why two holders, in the order in which they held the lock, break the order of fencing tokens. */
 const isOutOfOrder = (earlier: Holder, later: Holder): boolean =>
-  earlier.name === later.name && earlier.share + later.share > 1 && later.token < earlier.token;
+  earlier.name === later.name && sumOfShares([earlier, later]) > 1 && later.token < earlier.token;
 
 export const locks: Workload = (cluster) => locksWith(cluster, {});
 
@@ -68,10 +77,18 @@ export const handoffs: Workload = (cluster) => {
 export const crowds: Workload = (cluster) =>
   locksWith(cluster, {}, { pauseMs: 2000, holdMs: 3, timeoutMs: 80, callers: 8 });
 
+/** The same with all kinds under one name, as in a deploy that changes the kind of a lock. */
+export const mixedKinds: Workload = (cluster) => locksWith(cluster, {}, { ...defaultPace, holdMs: 100 }, "mixed");
+
 /** The longest pause between acquisitions, the longest hold, the shortest timeout, and the calls that start together. */
 const defaultPace = { pauseMs: 800, holdMs: 300, timeoutMs: 300, callers: 1 };
 
-function locksWith(cluster: SimCluster, session: SessionOptions, pace = defaultPace): ReturnType<Workload> {
+function locksWith(
+  cluster: SimCluster,
+  session: SessionOptions,
+  pace = defaultPace,
+  name?: string,
+): ReturnType<Workload> {
   const { scheduler, note, truth } = cluster.world;
   const wasReset = (app: App): boolean => app.wasReset || app.faults.drops > 0;
   const mayLoseEarly = (app: App): boolean => session.revokeOnDisconnect === true && app.wasPaused && wasReset(app);
@@ -116,17 +133,9 @@ function locksWith(cluster: SimCluster, session: SessionOptions, pace = defaultP
   async function use(app: App, kind: string, wait: Wait): Promise<void> {
     const [share, acquire] = kinds[kind] ?? [];
     const options = { session: { ...app.options.session, ...session } };
-    const contender: Contender = { client: app.client, host: app.host, pick: (choices) => app.pick(choices), options };
+    const contender: Contender = { client: app.client, host: app.host, pick: app.pick.bind(app), options, name };
     if (share === undefined || acquire === undefined) {
-      const all = await acquireLocks(
-        app
-          .pick([
-            ["x", "y"],
-            ["y", "x"],
-          ])
-          .map((name) => mutex(contender, name)),
-        wait,
-      );
+      const all = await acquireLocks(bothMutexes(contender), wait);
       return hold(app, kind, 1, all.locks, all).finally(() => all.release());
     }
     const owned = await acquire(contender, wait);
@@ -148,7 +157,7 @@ function locksWith(cluster: SimCluster, session: SessionOptions, pace = defaultP
   let family: readonly string[] | undefined;
   return {
     run(app) {
-      const chosen = (family ??= app.pick(families));
+      const chosen = (family ??= name === undefined ? app.pick(families) : Object.keys(kinds));
       const call = () => use(app, app.pick(chosen), app.pick([{}, { timeout: 5000 }, { timeout: pace.timeoutMs }]));
       const step = async (): Promise<void> => {
         for (const result of await Promise.allSettled(Array.from({ length: pace.callers }, call)))
@@ -168,7 +177,9 @@ function locksWith(cluster: SimCluster, session: SessionOptions, pace = defaultP
   };
 }
 
-const sumOfShares = (holders: readonly Holder[]): number => holders.reduce((sum, { share }) => sum + share, 0);
+/** Only holders of one kind can share a lock, and each kind that does has a share of its own. */
+const sumOfShares = (holders: readonly Holder[]): number =>
+  holders.reduce((sum, { share }) => sum + (share === holders[0]!.share ? share : 1), 0);
 
 function verifyBeliefs(beliefs: readonly Belief[]): void {
   const held = beliefs.filter(({ untilMs }) => untilMs >= 0);

@@ -2,7 +2,7 @@ import { counter, queue, topic } from "./delivery.ts";
 import { registry } from "./discovery.ts";
 import { barrier, jobs } from "./jobs.ts";
 import { kv } from "./kv.ts";
-import { crowds, disconnects, handoffs, locks } from "./locks.ts";
+import { crowds, disconnects, handoffs, locks, mixedKinds } from "./locks.ts";
 import { config } from "./releases.ts";
 import { shards } from "./shards.ts";
 
@@ -20,6 +20,7 @@ export const workloads = {
   handoffs,
   crowds,
   shards,
+  kinds: mixedKinds,
 };
 export type WorkloadName = keyof typeof workloads;
 export const workloadNames = Object.keys(workloads) as WorkloadName[];
