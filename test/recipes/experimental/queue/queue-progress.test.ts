@@ -124,13 +124,14 @@ simulate("take() dead-letters an item that no worker has decoded within decodeTi
   }
 });
 
-// Stopping the reader instead would let one invalid message block the topic.
-simulate("a named topic reader leaves a message that it cannot decode to its successor", async (world) => {
+const skipping = { from: "oldest", onInvalid: () => undefined } as const;
+
+simulate("a named topic reader leaves a message that it skips to its successor", async (world) => {
   const client = await world.connect();
   const updated = new Topic(client, "events", { codec: newCodec });
   for (const value of ["mail", "sms", "mail", "mail"] as const) await updated.publish(value);
   const readOld = async (name: string, runMs: number): Promise<void> => {
-    await using reader = new Topic(client, "events", { codec: oldCodec }).read({ name, from: "oldest" });
+    await using reader = new Topic(client, "events", { codec: oldCodec }).read({ name, ...skipping });
     for (let count = 0; count < 3; count++) assert.equal((await reader.next()).value?.value, "mail");
     skipTime(client, runMs);
   };
@@ -154,7 +155,7 @@ simulate("a named topic reader that restarts often gets past a message that nobo
   const topic = new Topic(await world.connect(), "events", { codec: oldCodec });
   /** Acknowledges one message, and returns its position. */
   const runBatch = async (): Promise<bigint | undefined> => {
-    await using reader = topic.read({ name: "batch", from: "oldest" });
+    await using reader = topic.read({ name: "batch", ...skipping });
     const { value } = await reader.next();
     await reader.next();
     return value?.position;
