@@ -19,7 +19,7 @@ export interface MemberHealthOptions {
   readonly spaceAlarm: SpaceAlarm;
   readonly node: Pick<RawNode, "status">;
   readonly machine: Pick<StateMachine, "alarms" | "appliedIndex">;
-  readonly transport: Pick<Transport, "call">;
+  readonly transport: Pick<Transport, "call" | "connectedMs">;
   readonly clock: Clock;
   readonly logger: Logger;
   readonly metrics: Metrics;
@@ -38,7 +38,12 @@ interface Condition {
   readonly isStalled: boolean;
 }
 
-type Peer = Condition & { readonly id: bigint; readonly isLeaving: boolean };
+interface Peer extends Condition {
+  readonly id: bigint;
+  readonly isLeaving: boolean;
+  /** The voters that it has no connection to. Only a leader reports them. */
+  readonly lost: readonly bigint[];
+}
 
 const checkIntervalMs = 250;
 /**
@@ -51,6 +56,9 @@ const minStallMs = 3000;
  */
 const quarantineMs = 60_000;
 const probeIntervalMs = 1000;
+/** A member that was paused or cut off needs a moment to reconnect to all others, so one probe proves no absence. */
+const minProbesWithAbsence = 2;
+const lostPrefix = "lost:";
 /** A failed transfer blocks writes for one election timeout, so the next attempt waits this many election timeouts. */
 const transferRetryElections = 5;
 
@@ -73,6 +81,8 @@ export class MemberHealth {
   #isUnavailable = false;
   #leavingCount = 0;
   #canOthersWrite = false;
+  /** Consecutive probes in which the others lacked a quorum because some of them were absent. */
+  #probesWithAbsence = 0;
   #quarantineEndMs = Number.NEGATIVE_INFINITY;
   /** When each task may run next; infinite while it runs. */
   readonly #nextRunMs = { transfer: 0, alarm: 0 };
@@ -99,7 +109,7 @@ export class MemberHealth {
     return this.#stall !== undefined && !this.#isLeader;
   }
 
-  /** Whether this member's disk is full while the others are a quorum with free space, as of the last probe. */
+  /** Whether this member's disk is full while the others may be a quorum with free space, as of the last probe. */
   get canOthersWrite(): boolean {
     return this.diskSpace.isFull && this.#canOthersWrite;
   }
@@ -122,7 +132,15 @@ export class MemberHealth {
     const isStalled = this.#isUnavailable || isApplyPaused() || clock.nowMs() < this.#quarantineEndMs;
     const problems = [...(this.diskSpace.isFull ? ["no-space"] : []), ...(isStalled ? ["stalled"] : [])];
     if (this.#leavingCount > 0) problems.push("leaving");
+    problems.push(...this.#lostVoters().map((id) => `${lostPrefix}${id}`));
     return problems.length === 0 ? { kind: "done" } : { kind: "failed", code: problems.join() };
+  }
+
+  #lostVoters(): readonly bigint[] {
+    const { node, transport } = this.#options;
+    const { id: ownId, role, confState } = node.status();
+    if (role !== "leader") return [];
+    return confState.voters.filter((id) => id !== ownId && transport.connectedMs(id) === undefined);
   }
 
   /** Reports a stall to probes while `work` runs, so that the others neither rely on this member nor make it leader. */
@@ -227,16 +245,32 @@ export class MemberHealth {
   }
 
   /**
-   * The replicated alarm stops writes on all members, so it is raised only if the members with free space lack a
-   * quorum.
+   * The replicated alarm stops writes on all members, so it is raised only if the members with free space lack a quorum. A probe
+   * also goes unanswered if this member is paused or cut off, so another counts as absent only if the leader has lost it too.
    */
-  async #updateAlarm(status: Status): Promise<void> {
-    const peers = this.diskSpace.isFull ? await this.#probeVoters(status) : [];
+  async #updateAlarm(before: Status): Promise<void> {
+    const peers = this.diskSpace.isFull ? await this.#probeVoters(before) : [];
     if (this.#isClosed) return;
-    const withSpace = peers.filter(({ isFull }) => !isFull);
-    this.#canOthersWrite = isQuorum(withSpace, status);
-    if (this.diskSpace.isFull && !this.#canOthersWrite) await this.#spaceAlarm.raise();
-    else await this.#spaceAlarm.clear();
+    const status = this.#options.node.status();
+    const others = status.confState.voters.filter((id) => id !== status.id);
+    const isQuorumWithout = (ids: readonly bigint[]): boolean =>
+      isQuorum(
+        others.filter((id) => !ids.includes(id)),
+        status,
+      );
+    const full = peers.filter(({ isFull }) => isFull).map(({ id }) => id);
+    const silent = others.filter((id) => !peers.some((peer) => peer.id === id));
+    // A leader that cannot reach a quorum may be the one that is cut off.
+    const isLeading = status.role === "leader" && isQuorum([status.id, ...peers], status);
+    const lost = isLeading ? this.#lostVoters() : peers.find(({ id }) => id === status.leader)?.lost;
+    const absent = silent.filter((id) => lost?.includes(id));
+    const isNeeded = this.diskSpace.isFull && !isQuorumWithout([...full, ...absent]);
+    this.#probesWithAbsence = isNeeded ? this.#probesWithAbsence + 1 : 0;
+    this.#canOthersWrite = this.diskSpace.isFull && !isNeeded;
+    if (isNeeded) {
+      if (!isQuorumWithout(full) || this.#probesWithAbsence >= minProbesWithAbsence) await this.#spaceAlarm.raise();
+    } else if (!this.diskSpace.isFull || lost !== undefined || isQuorumWithout([...full, ...silent]))
+      await this.#spaceAlarm.clear();
   }
 
   #probeVoters({ id: ownId, confState }: Status): Promise<readonly Peer[]> {
@@ -251,8 +285,17 @@ export class MemberHealth {
       try {
         const response = await transport.call(id, { kind: "health" });
         const problems = response.kind === "failed" ? response.code.split(",") : [];
-        const isStalled = problems.some((problem) => problem !== "no-space");
-        peers.push({ id, isFull: problems.includes("no-space"), isStalled, isLeaving: problems.includes("leaving") });
+        const isStalled = problems.some((problem) => problem !== "no-space" && !problem.startsWith(lostPrefix));
+        const lost = this.#options.node
+          .status()
+          .confState.voters.filter((voter) => problems.includes(`${lostPrefix}${voter}`));
+        peers.push({
+          id,
+          isFull: problems.includes("no-space"),
+          isStalled,
+          isLeaving: problems.includes("leaving"),
+          lost,
+        });
       } catch (error) {
         if (!(error instanceof ReplicaError)) throw error;
       }
@@ -268,7 +311,8 @@ export class MemberHealth {
   }
 }
 
-const isQuorum = (peers: readonly Peer[], { confState }: Status): boolean => peers.length > confState.voters.length / 2;
+const isQuorum = (members: readonly unknown[], { confState }: Status): boolean =>
+  members.length > confState.voters.length / 2;
 
 // Detects that this member's WAL or apply has stalled.
 //

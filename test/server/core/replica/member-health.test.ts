@@ -123,6 +123,53 @@ test("one full disk moves leadership and stops no writes; a second one raises th
   await world.close();
 });
 
+/** What makes the probes of a full member fail while the two others are healthy. Each returns its repair. */
+const silences: { readonly [name: string]: (world: World, full: WorldMember) => () => void } = {
+  "its probes time out, as after a pause": (world, full) => {
+    for (const member of world.members) member.ignoresRequests = member !== full;
+    return () => {
+      for (const member of world.members) member.ignoresRequests = false;
+    };
+  },
+  "it is cut off": (world, full) => {
+    world.cut(full, ...world.members.filter((member) => member !== full));
+    return () => world.healAll();
+  },
+  "it is cut off from the other follower": (world, full) => {
+    world.cut(full, ...world.followers.filter((member) => member !== full));
+    return () => world.healAll();
+  },
+};
+
+for (const [name, silence] of Object.entries(silences)) {
+  test(`a healthy majority keeps writing beside a full member when ${name}`, async () => {
+    const { world, leader, first } = await three();
+    await fillDisks(world, leader, first);
+    const write = async (durationMs: number): Promise<void> => {
+      for (const endMs = world.clock.nowMs() + durationMs; world.clock.nowMs() < endMs; await world.clock.advance(50))
+        assert.equal((await world.value(leader.put("k", "accepted"))).result.kind, "put");
+    };
+    for (const durationMs of [300, 700, 1100, 2000, 6000]) {
+      const repair = silence(world, first);
+      await write(durationMs);
+      repair();
+      await write(2300);
+    }
+    assert(first.replica.health.canOthersWrite);
+    await world.close();
+  });
+}
+
+test("a full follower raises the alarm while the leader has lost the other follower", async () => {
+  const { world, leader, first, second } = await three();
+  await fillDisks(world, leader, first);
+  second.crash();
+  await world.until(() => isAlarmed(leader));
+  await second.open();
+  await world.until(() => !isAlarmed(leader));
+  await world.close();
+});
+
 test("a restart with more disk space clears the alarm of a full disk, but not any other NOSPACE alarm", async () => {
   const world = await World.start(1);
   const member = world.leader as WorldMember;
