@@ -43,9 +43,19 @@ test("filters match as in Consul", () => {
     ["not Service.Port == 1 and Service.Port == 8080", true],
     ["not (Service.Port == 8080 and Service.Tags contains v1)", false],
     ["not not Service.Port == 8080", true],
+    ["Service.ID matches `^web-\\d{1,3}$`", true],
+    ["Service.ID matches `^eb`", false],
+    ["Service.ID not matches `^eb`", true],
+    ["Service.ID matches `(?i)^WEB\\W`", true],
+    ["Service.Meta.nobody matches `.*`", false],
   ] as const) {
     assert.equal(parseFilter(expression, sample)(record), expected, expression);
   }
+});
+
+test("a regular expression does not backtrack", () => {
+  const filter = parseFilter("Service.ID matches `^(a+)+$`", sample);
+  assert(!filter({ Service: { ID: `${"a".repeat(1000)}b` } }));
 });
 
 test("a filter may have a term for each of hundreds of services, as Dapr's has", () => {
@@ -63,7 +73,12 @@ test("rejects invalid filters with the cause", () => {
     ["Service.ID.x == 1", /the value has no fields/],
     ["Service.Tags == v1", /supports only `contains` and `is empty`/],
     ["Service.Port is empty", /supports only `==` and `!=`/],
-    ['Service.ID matches "w.*"', /`matches` is not supported/],
+    ["Service.Port matches `8`", /supports only `==` and `!=`/],
+    ["Service.ID matches `(`", /Invalid regular expression/],
+    ["Service.ID matches `(?=a)*\\1`", /\\1 is not supported/],
+    ["Service.ID matches `\\pL`", /\\p is not supported/],
+    ["Service.ID matches `[[:alpha:]]`", /\[: is not supported/],
+    [`Service.ID matches "${"a".repeat(1025)}"`, /too long/],
     ["Service.ID", /expected `==`.*found end of input/],
     ["Service.ID ==", /expected a value, found end of input/],
     ["Service.ID == a b", /expected `and`, `or` or end of input, found b/],

@@ -131,6 +131,39 @@ testEachStore("instances are chosen by tags, zone and filter", async (store) => 
   assert.deepEqual(await services(`filter=${encodeURIComponent("ServiceName == web")}`), { web: [] });
 });
 
+testEachStore("filters accept the selectors of Consul's API reference, and Dapr's sample", async (store) => {
+  await using world = await start(store, shop);
+  const count = async (path: string, filter: string): Promise<number> => {
+    const { status, json } = await world.discovery.get(`/v1/${path}/shop/billing?filter=${encodeURIComponent(filter)}`);
+    assert.equal(status, 200, filter);
+    return json.length;
+  };
+  const all = await count("health/service", "");
+  for (const [filter, expected] of [
+    ["Checks.ServiceTags contains dapr", 0],
+    ["Checks.ServiceTags contains v2", 1],
+    ["v2 not in Checks.ServiceTags", all - 1],
+    ["Checks.ServiceID == one", 1],
+    ["Checks.CheckID matches `^service:t`", 1],
+    ["Checks is empty", 0],
+    ["Node.TaggedAddresses.lan_ipv4 is empty", all],
+    ["Service.TaggedAddresses.nothing.Port == 0", 0],
+    ["Service.Proxy.Upstreams.DestinationName != web", 0],
+  ] as const)
+    assert.equal(await count("health/service", filter), expected, filter);
+  // Consul omits these fields from a response while they have their zero value.
+  const zeroValues = [
+    'Kind == ""',
+    'Kind != "connect-proxy"',
+    "Connect.Native == false",
+    "Proxy.LocalServicePort == 0",
+  ];
+  for (const filter of [...zeroValues, 'Proxy.MeshGateway.Mode == ""', "Proxy.Upstreams is empty"]) {
+    assert.equal(await count("health/service", `Service.${filter}`), all, filter);
+    assert.equal(await count("catalog/service", `Service${filter}`), all, filter);
+  }
+});
+
 testEachStore("rejects invalid requests with the expected form", async (store) => {
   await using world = await start(store, shop);
   const { get } = world.discovery;

@@ -3,11 +3,16 @@
 
 import { fieldsOf } from "../../../../lib/json-fields.ts";
 import { HttpError } from "../response.ts";
+import { compileGoRegExp, costOf } from "./go-regexp.ts";
 
 export type Filter = (record: object) => boolean;
 
 /** Bounds the recursion and the work per record. Dapr sends one `or` for each service that it calls. */
 const maxOperators = 500;
+/** Bounds the work of all regular expressions for each character of a record. */
+const maxPatternCost = 1024;
+/** In a sample, the field that stands for every key of a map. */
+export const anyKey = "<any>";
 const tokens = /\s*(?:([A-Za-z][\w/]*|-?\d+(?:\.\d+)?)|("(?:[^"\\]|\\.)*"|`[^`]*`)|(==|!=|[().[\]]))/y;
 
 type Token = { readonly kind: "word" | "text" | "sign"; readonly text: string };
@@ -19,7 +24,8 @@ type Path = readonly string[];
  * Compiles a filter expression.
  *
  * @param sample A record with every valid field. Other selectors are rejected, so that a typo is an error and not an
- *   empty result. An empty object in the sample accepts any field.
+ *   empty result. An empty object is a map of strings, and a list of objects has one element. A field that a record omits has the
+ *   sample's value, or is empty if that is a list.
  */
 export function parseFilter(expression: string, sample: object): Filter {
   return new Parser(expression, sample).parse();
@@ -30,6 +36,7 @@ class Parser {
   readonly #sample: object;
   #at = 0;
   #operators = 0;
+  #patternCost = 0;
 
   constructor(expression: string, sample: object) {
     this.#tokens = tokensOf(expression);
@@ -79,17 +86,15 @@ class Parser {
       const isWanted = !this.#takes("not");
       if (!this.#takes("empty")) throw this.#unexpected("`empty`");
       this.#check(path, "string", "object");
-      return over(path, (value) => isEmpty(value) === isWanted, isWanted);
+      return this.#over(path, (value) => isEmpty(value) === isWanted, isWanted);
     }
     if (this.#takes("==")) return this.#equals(path, this.#value(), false);
     if (this.#takes("!=")) return this.#equals(path, this.#value(), true);
     const isNegated = this.#takes("not");
     if (this.#takes("contains")) return this.#contains(path, this.#value(), isNegated);
     if (this.#takes("in")) return this.#contains(this.#path(), path.join("."), isNegated);
-    if (this.#tokens[this.#at]?.text === "matches") {
-      throw rejection("`matches` is not supported; use `==`, `contains` or `in`");
-    }
-    throw this.#unexpected("`==`, `!=`, `contains`, `in` or `is empty`");
+    if (this.#takes("matches")) return this.#matches(path, this.#value(), isNegated);
+    throw this.#unexpected("`==`, `!=`, `contains`, `in`, `matches` or `is empty`");
   }
 
   #valueFirst(wanted: string): Filter {
@@ -100,26 +105,53 @@ class Parser {
 
   #equals(path: Path, wanted: string, isNegated: boolean): Filter {
     this.#check(path, "string", "number", "boolean");
-    return over(path, (value) => (String(value) === wanted) !== isNegated, isNegated);
+    return this.#over(path, (value) => (String(value) === wanted) !== isNegated, isNegated);
   }
 
   #contains(path: Path, wanted: string, isNegated: boolean): Filter {
     this.#check(path, "string", "object");
-    return over(path, (value) => contains(value, wanted) !== isNegated, isNegated);
+    return this.#over(path, (value) => contains(value, wanted) !== isNegated, isNegated);
+  }
+
+  #matches(path: Path, pattern: string, isNegated: boolean): Filter {
+    this.#check(path, "string");
+    this.#patternCost += costOf(pattern);
+    if (this.#patternCost > maxPatternCost) throw rejection("the regular expressions are too long");
+    try {
+      const matches = compileGoRegExp(pattern);
+      return this.#over(path, (value) => matches(String(value)) !== isNegated, isNegated);
+    } catch (error) {
+      throw error instanceof SyntaxError ? rejection(error.message) : error;
+    }
+  }
+
+  /**
+   * Applies a test to the selected value. As in Consul, a list on the way passes if any of its elements does, also for a negated
+   * operator. `ifMissing` is the result if a map lacks the key, as can happen in `Meta`.
+   */
+  #over(path: Path, test: (value: unknown) => boolean, ifMissing: boolean): Filter {
+    const passes = (value: unknown, sample: unknown, depth: number): boolean => {
+      const name = path[depth];
+      if (name === undefined) return test(value);
+      if (Array.isArray(sample)) return (value as unknown[]).some((element) => passes(element, sample[0], depth));
+      const [fields, fieldSample] = [fieldsOf(value), sampleOfField(sample, name)];
+      if (Object.hasOwn(fields, name)) return passes(fields[name], fieldSample, depth + 1);
+      return isMap(sample) ? ifMissing : passes(Array.isArray(fieldSample) ? [] : fieldSample, fieldSample, depth + 1);
+    };
+    return (record) => passes(record, this.#sample, 0);
   }
 
   /** @throws {HttpError} if the selector is unknown, or its type does not support the operator. */
   #check(path: Path, ...kinds: readonly string[]): void {
     let value: unknown = this.#sample;
     for (const name of path) {
-      const fields = fieldsOf(value);
-      const names = Object.keys(fields);
-      if (typeof value === "object" && !Array.isArray(value) && names.length === 0) return;
-      if (!Object.hasOwn(fields, name)) {
+      const parent = Array.isArray(value) ? value[0] : value;
+      value = sampleOfField(parent, name);
+      if (value === undefined) {
+        const names = Object.keys(fieldsOf(parent));
         const choice = names.length === 0 ? "the value has no fields" : `valid fields are ${names.join(", ")}`;
         throw rejection(`unknown selector \`${path.join(".")}\`: ${choice}`);
       }
-      value = fields[name];
     }
     const kind = typeof value;
     if (kinds.includes(kind)) return;
@@ -193,25 +225,15 @@ function unquoted(quoted: string): string {
 
 const rejection = (why: string): HttpError => new HttpError(400, `Invalid filter: ${why}`);
 
-function valueAt(record: object, path: Path): unknown {
-  let value: unknown = record;
-  for (const name of path) {
-    const fields = fieldsOf(value);
-    if (!Object.hasOwn(fields, name)) return undefined;
-    value = fields[name];
-  }
-  return value;
-}
+const isMap = (sample: unknown): boolean =>
+  typeof sample === "object" && Object.keys(fieldsOf(sample)).every((name) => name === anyKey);
 
-/**
- * Applies a test to the selected value. `ifMissing` is the result if a record lacks the field, as can happen in `Meta`.
- */
-const over =
-  (path: Path, test: (value: unknown) => boolean, ifMissing: boolean): Filter =>
-  (record) => {
-    const value = valueAt(record, path);
-    return value === undefined ? ifMissing : test(value);
-  };
+/** Returns `undefined` if the sample has no such field. */
+function sampleOfField(sample: unknown, name: string): unknown {
+  const fields = fieldsOf(sample);
+  if (isMap(sample)) return fields[anyKey] ?? "";
+  return Object.hasOwn(fields, name) ? fields[name] : undefined;
+}
 
 function contains(value: unknown, wanted: string): boolean {
   if (typeof value === "string") return value.includes(wanted);

@@ -8,6 +8,7 @@ import { hasTags } from "../selection.ts";
 import { type ConsulCatalog, nodeSubject, type Subject, serviceSubject } from "./catalog.ts";
 import { type Filter, parseFilter } from "./filter.ts";
 import { catalogRecord, checkRecords, consulIdOf, healthRecord, nodeRecord, serviceRecord } from "./records.ts";
+import { withAllSelectors } from "./selectors.ts";
 
 export interface Reading<Body = unknown> {
   /** The response changes only when this subject does. */
@@ -188,7 +189,7 @@ export class Readings {
 
 export function filterOf(query: URLSearchParams, sample: object): Filter {
   const filter = query.get("filter") ?? "";
-  return filter.trim() === "" ? everything : parseFilter(filter, sample);
+  return filter.trim() === "" ? everything : parseFilter(filter, withAllSelectors(sample));
 }
 
 /** Applies `near=NODE`. There are no network coordinates, so all other nodes are equally far. */
