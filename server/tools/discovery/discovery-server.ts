@@ -136,7 +136,7 @@ export class DiscoveryServer {
       isSuperseded,
       logger: logger.child("discovery/responder"),
     });
-    return DnsServer.start({ ...address, responder, metrics, logger });
+    return DnsServer.start({ ...address, responder, metrics, clock, logger });
   }
 }
 

@@ -1,14 +1,16 @@
 // Serves DNS over UDP and TCP on the same port.
 
-import { createSocket, type Socket as UdpSocket } from "node:dgram";
+import type { Socket as UdpSocket } from "node:dgram";
 import { lookup } from "node:dns/promises";
 import { once } from "node:events";
-import { type AddressInfo, createServer, isIPv6, type Server, type Socket } from "node:net";
+import { type AddressInfo, createServer, type Server, type Socket } from "node:net";
+import type { Clock } from "../../../lib/clock.ts";
 import type { Logger } from "../../../lib/logger.ts";
 import type { Metrics } from "../../../lib/metrics/metrics.ts";
 import { bindHostOf } from "../../../lib/system/system-dual-stack.ts";
 import type { Responder } from "./responder.ts";
 import { MessageReader, prefixed } from "./tcp-messages.ts";
+import { UdpSockets } from "./udp-sockets.ts";
 
 export interface DnsServerOptions {
   readonly host: string;
@@ -16,28 +18,26 @@ export interface DnsServerOptions {
   readonly port: number;
   readonly responder: Responder;
   readonly metrics: Metrics;
+  readonly clock: Clock;
   readonly logger: Logger;
 }
 
-const receiveBufferBytes = 4 * 1024 * 1024;
 const maxConnections = 1_000;
 const maxIdleMs = 10_000;
 const bindAttempts = 10;
 
 export class DnsServer {
   readonly port: number;
-  readonly #udp: readonly UdpSocket[];
+  #udp: UdpSockets | undefined;
   readonly #tcp: Server;
   readonly #connections = new Set<Socket>();
   readonly #options: DnsServerOptions;
 
-  private constructor(udp: readonly UdpSocket[], tcp: Server, options: DnsServerOptions) {
-    this.#udp = udp;
+  private constructor(tcp: Server, options: DnsServerOptions) {
     this.#tcp = tcp;
     this.#options = options;
     this.port = (tcp.address() as AddressInfo).port;
     tcp.on("error", this.#onFault);
-    for (const socket of udp) this.#serveUdp(socket);
     tcp.on("connection", (socket) => this.#serveTcp(socket));
   }
 
@@ -45,28 +45,28 @@ export class DnsServer {
     const { port } = options;
     // Resolve once, so that UDP and TCP bind to the same address.
     const host = await bindHostOf((await lookup(options.host)).address);
-    // Whether a UDP socket on `::` also receives IPv4 depends on a sysctl, so each family gets its own.
-    const udpHosts = host === "::" ? ["0.0.0.0", "::"] : [host];
     for (let attempt = 1; ; attempt++) {
-      const udp: UdpSocket[] = [];
-      const boundPort = (): number => udp[0]?.address().port ?? port;
+      const server = new DnsServer(await bindTcp(host, port), options);
       try {
-        for (const udpHost of udpHosts) udp.push(await bindUdp(udpHost, boundPort()));
-        return new DnsServer(udp, await bindTcp(host, boundPort()), options);
+        await server.#bindUdp(host);
+        return server;
       } catch (error) {
-        for (const socket of udp) socket.close();
-        // A free UDP port may be in use for TCP. Retry only if the port was chosen automatically.
+        await server.close();
+        // A free TCP port may be in use for UDP. Retry only if the port was chosen automatically.
         if (port !== 0 || attempt === bindAttempts) throw error;
       }
     }
   }
 
+  async #bindUdp(host: string): Promise<void> {
+    const { clock, logger } = this.#options;
+    const onSocket = (socket: UdpSocket): void => this.#serveUdp(socket);
+    this.#udp = await UdpSockets.open({ host, port: this.port, onSocket, clock, logger });
+  }
+
   async close(): Promise<void> {
     for (const socket of this.#connections) socket.destroy();
-    await Promise.all([
-      ...this.#udp.map((socket) => new Promise<void>((resolve) => socket.close(resolve))),
-      new Promise<void>((resolve) => this.#tcp.close(() => resolve())),
-    ]);
+    await Promise.all([this.#udp?.close(), new Promise<void>((resolve) => this.#tcp.close(() => resolve()))]);
   }
 
   readonly #onFault = (error: unknown): void =>
@@ -119,25 +119,6 @@ export class DnsServer {
 }
 
 const ignore = (): void => undefined;
-
-async function bindUdp(host: string, port: number): Promise<UdpSocket> {
-  const family = isIPv6(host) ? 6 : 4;
-  const udp = createSocket({
-    type: family === 6 ? "udp6" : "udp4",
-    ipv6Only: family === 6,
-    recvBufferSize: receiveBufferBytes,
-    // Responses go to IP addresses. Node's default lookup would defer every send by one event loop iteration.
-    lookup: (address, _, done) => done(null, address, family),
-  });
-  // With this lookup, `bind` emits its event synchronously, so subscribe first.
-  const listening = once(udp, "listening");
-  udp.bind(port, host);
-  await listening.catch((error: unknown) => {
-    udp.close();
-    throw error;
-  });
-  return udp;
-}
 
 async function bindTcp(host: string, port: number): Promise<Server> {
   const tcp = createServer();

@@ -8,7 +8,14 @@ export const responseCodes = { ok: 0, malformed: 1, failed: 2, unknownName: 3, u
 /** BADVERS (RFC 6891). The upper bits of this extended RCODE are stored in the OPT record. */
 const badVersion = 16;
 
-const flag = { response: 0x8000, authoritative: 0x0400, truncated: 0x0200, wanted: 0x0100, available: 0x0080 } as const;
+const flag = {
+  response: 0x8000,
+  authoritative: 0x0400,
+  truncated: 0x0200,
+  wanted: 0x0100,
+  available: 0x0080,
+  unchecked: 0x0010,
+} as const;
 const headerBytes = 12;
 const optBytes = 11;
 const pointer = 0xc000;
@@ -33,6 +40,8 @@ export interface Query {
   /** Whether the query uses EDNS, in which case the response needs an OPT record. */
   readonly hasExtensions: boolean;
   readonly isVersionKnown: boolean;
+  /** The DO bit, which a response repeats even without signatures (RFC 3225). */
+  readonly isDnssecOk: boolean;
 }
 
 export interface PacketParts {
@@ -82,7 +91,7 @@ export function writePacket(query: Query, parts: PacketParts, first = 0): Buffer
   const code = query.isVersionKnown ? parts.code : badVersion;
   const capacity = query.maxBytes - (hasExtensions ? optBytes : 0);
   const writer = new Writer(bytes.subarray(0, questionEnd), capacity);
-  const records = query.isVersionKnown ? parts.records : [];
+  const { records } = parts;
   const targets: { readonly at: number; readonly addresses: readonly string[]; readonly ttlSeconds: number }[] = [];
   let answers = 0;
   const chained = { count: 0, isTruncated: false };
@@ -116,14 +125,14 @@ export function writePacket(query: Query, parts: PacketParts, first = 0): Buffer
   }
   if (!isComplete && first !== 0 && records[0]?.type === "SRV") return writePacket(query, parts);
   if (hasExtensions) {
-    writer.addExtensions(code >> 4, query.maxUdpPayloadBytes);
+    writer.addExtensions(code >> 4, query);
     additionals += 1;
   }
   const requestFlags = bytes.readUInt16BE(2);
   writer.setHeader(
     flag.response |
-      // Echo the opcode and the RD flag.
-      (requestFlags & (0x7800 | flag.wanted)) |
+      // Echo the opcode, the RD flag and the CD flag (RFC 4035, 3.1.6).
+      (requestFlags & (0x7800 | flag.wanted | flag.unchecked)) |
       (parts.isAuthoritative ? flag.authoritative : 0) |
       (answers < records.length || chained.isTruncated || parts.isTruncated ? flag.truncated : 0) |
       (parts.isRecursive ? flag.available : 0) |
@@ -173,12 +182,13 @@ class Writer {
     return true;
   }
 
-  addExtensions(upperCode: number, maxUdpPayloadBytes: number): void {
+  addExtensions(upperCode: number, { maxUdpPayloadBytes, isDnssecOk }: Query): void {
     this.#grow(this.position + optBytes);
     this.#buffer.fill(0, this.position, this.position + optBytes);
     this.#buffer.writeUInt16BE(41, this.position + 1);
     this.#buffer.writeUInt16BE(maxUdpPayloadBytes, this.position + 3);
     this.#buffer.writeUInt8(upperCode, this.position + 5);
+    this.#buffer.writeUInt8(isDnssecOk ? 0x80 : 0, this.position + 7);
     this.position += optBytes;
   }
 

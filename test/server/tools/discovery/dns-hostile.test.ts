@@ -150,7 +150,14 @@ test("applies backpressure to a TCP client that does not read, and responds once
   const answer = { kind: "known" as const, records, zone: undefined, version };
   const responder = new Responder({ zones: [{ find: () => answer }], upstream: undefined, ttlSeconds: 5 });
   const metrics = new PrometheusMetrics({ hasOwnProcess: false, described: discoveryDescriptions });
-  const server = await DnsServer.start({ host: "127.0.0.1", port: 0, responder, metrics, logger: silentLogger });
+  const server = await DnsServer.start({
+    host: "127.0.0.1",
+    port: 0,
+    responder,
+    metrics,
+    clock: systemClock,
+    logger: silentLogger,
+  });
   const socket = connectTcp(server.port, "127.0.0.1");
   try {
     const question = encode({ type: "query", id: 7, questions: [{ name: "web.service.quorate", type: "A" }] });
