@@ -45,7 +45,8 @@ function errorMessage({ kind, name, arg }: ArgumentError, flags: readonly Client
   if (kind === "missing-value") return `flag needs an argument: ${isLong ? arg : `'${name}' in ${arg}`}`;
   // No flag has white space in its name. This is a value, such as a private key in PEM format, so it is not shown.
   if (/\s/.test(isLong ? name : arg)) return "unknown flag: a value starts with a dash; put -- before the arguments";
-  if (!isLong) return `unknown shorthand flag: '${name}' in ${arg}`;
+  // What follows the letter may be a password, as in `-uroot:password`.
+  if (!isLong) return `unknown shorthand flag: '${name}' in -${name}${arg === `-${name}` ? "" : "..."}`;
   const names = flags.map((flag) => flag.name);
   const near = nearestName(name, names);
   return `unknown flag: --${name}${didYouMean(near === undefined ? [] : [`--${near}`])}`;

@@ -221,8 +221,8 @@ async function runFor(
     warn: (text) => context.warn(text),
   });
   if (failure === undefined) return;
-  const shown = exec.map((word) => goQuote(word)).join(" ");
-  context.warn(`command [${shown}] error (${failure})`);
+  // The arguments may contain a secret, such as a header for curl.
+  context.warn(`command [${goQuote(exec[0]!)}] error (${failure})`);
   throw new SilentExit(exitStatus.error);
 }
 

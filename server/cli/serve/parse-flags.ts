@@ -10,12 +10,16 @@ export function parseFlags(commandLine: readonly string[]): Settings {
   const settings = [...given].flatMap(([name, values]) =>
     values.map((text): Setting => ({ flag: flagsByName.get(name)!, text, source: "command line", label: `--${name}` })),
   );
-  const problems = [...errors.map(invalidFlag), ...args.map((arg) => unexpectedArgument(arg, commandLine))];
+  // The value of a mistyped flag may be a password or a token, so it is not reported as an argument.
+  const values = errors.flatMap(({ arg }) => (arg.includes("=") ? [] : [commandLine[commandLine.indexOf(arg) + 1]]));
+  const unexpected = args.filter((arg) => !values.includes(arg));
+  const problems = [...errors.map(invalidFlag), ...unexpected.map((arg) => unexpectedArgument(arg, commandLine))];
   return { settings, problems, warnings: [] };
 }
 
 function invalidFlag({ kind, name }: ArgumentError): Problem {
-  const label = `--${name}`;
+  // In `-uroot:password`, the name includes the value.
+  const label = `--${name.replace(/:.*/s, "...")}`;
   if (kind === "missing-value") {
     const flag = flagsByName.get(name)!;
     return {

@@ -119,7 +119,7 @@ function defineTests(target: Target): void {
     await watch.closed;
     assert.equal(watch.stdout, `PUT\nx\na "b"\n${revision} "PUT" "x" "a \\"b\\""\nDELETE\nx\n\n${last}`);
     const failing = await run(["watch", "x", `--rev=${revision}`, "--", "sh", "-c", "exit 3"]);
-    assert.deepEqual([failing.status, failing.stderr], [1, 'command ["sh" "-c" "exit 3"] error (exit status 3)\n']);
+    assert.deepEqual([failing.status, failing.stderr], [1, 'command ["sh"] error (exit status 3)\n']);
   });
 
   on("watch -i reads requests from stdin and reports invalid ones", async () => {
