@@ -1,9 +1,11 @@
 // Bootstrap flags take effect only at the first start. Warns when they disagree with the stored membership on a later
 // start, because an operator who changed them expects an effect.
+
 import type { MemberConfig } from "../config.ts";
 import { areLoopback, defaultPeerUrls, isValidPeerUrl } from "../core/replica/membership/peer-urls.ts";
 import type { Member } from "../core/state/cluster/member-codec.ts";
 import { otherPeerUrls } from "../datadir/identity.ts";
+import { shellQuote } from "../lib/shell-quote.ts";
 
 /**
  * Whether `--initial-advertise-peer-urls` takes effect after the first start. It does for a single member that no other
@@ -66,7 +68,7 @@ export function ignoredBootstrapFlags(
     const remedy =
       config.pki !== undefined && members.length > 2
         ? "if the others cannot reach it there, it rejoins at the new address under a new ID"
-        : `to change that, run: quorate member update ${own.id.toString(16)} --peer-urls=${flagUrls}`;
+        : `to change that, run: quorate member update ${own.id.toString(16)} --peer-urls=${shellQuote(flagUrls)}`;
     listed.push(
       `ignoring --initial-advertise-peer-urls ${flagUrls}: this member is registered at ${own.peerUrls.join(",")}; ${remedy}`,
     );

@@ -1,7 +1,9 @@
 // Connects the audit log to its sources, which are RPCs and tagged log entries, and to its destination.
+
 import type { AuditConfig, MemberConfig } from "../config.ts";
 import { StartError } from "../datadir/identity.ts";
 import type { Clock } from "../lib/clock.ts";
+import { escapeControls } from "../lib/escape-controls.ts";
 import { auditCaller, type LogFields, type Logger } from "../lib/logger.ts";
 import type { Metrics } from "../lib/metrics/metrics.ts";
 import { createSampledLogger } from "../lib/sampled-logger.ts";
@@ -73,7 +75,7 @@ export function openAudit(
       return;
     }
     const line = { ts: new Date(clock.wallMs()).toISOString(), member: config.name, ...event };
-    if (file.write(`${JSON.stringify(line, printable)}\n`)) return;
+    if (file.write(`${escapeControls(JSON.stringify(line, printable))}\n`)) return;
     // Rejecting requests instead would let a full disk block the commands that free space.
     unwritten.add(1);
     eventLog.log("error", "audit event", event);

@@ -24,6 +24,7 @@ import type { Replica } from "../core/replica/replica.ts";
 import { systemUser } from "../core/state/auth/auth-command.ts";
 import { StateError } from "../core/state/errors.ts";
 import { type Identity, type InitialPeer, type JoinedCluster, otherPeerUrls, StartError } from "../datadir/identity.ts";
+import { shellQuote } from "../lib/shell-quote.ts";
 import { sleep } from "../lib/sleep.ts";
 import { isLocalHost } from "../lib/system/system-hosts.ts";
 import type { DialOptions } from "../peers/dial.ts";
@@ -354,7 +355,7 @@ export async function adoptPeerUrls({ env, config, logger }: MemberContext, repl
       const isTransient = error instanceof ReplicaError && !error.code.startsWith("stopped");
       if (!isMoved || !(isTransient || error instanceof StateError)) throw error;
       if (attempt === maxUpdateAttempts) {
-        const remedy = `run: quorate member update ${id.toString(16)} --peer-urls=${peerUrls.join()}`;
+        const remedy = `run: quorate member update ${id.toString(16)} --peer-urls=${shellQuote(peerUrls.join())}`;
         return logger.log("error", `failed to register the new peer URLs: ${error.message}; ${remedy}`);
       }
       await sleep(env.clock, config.electionTimeoutMs);

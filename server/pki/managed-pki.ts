@@ -1,5 +1,6 @@
 // The certificates of a member that has a PKI directory: obtains them at the first start, renews them, enrolls other
 // members, and deletes them when the member is removed. See DESIGN.md.
+
 import { existsSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { expiryMsOf } from "../../sdk/internal/renewable-certificate.ts";
@@ -11,6 +12,7 @@ import { recoverySetting } from "../core/state/cluster/settings-table.ts";
 import type { Clock } from "../lib/clock.ts";
 import type { Logger } from "../lib/logger.ts";
 import type { PrometheusMetrics } from "../lib/metrics/prometheus-metrics.ts";
+import { shellQuote } from "../lib/shell-quote.ts";
 import { sleep } from "../lib/sleep.ts";
 import type { PeerProtocol } from "../peers/peer-listener.ts";
 import { certificateNames } from "../transport/tls/certificate.ts";
@@ -381,7 +383,9 @@ export class ManagedPki {
         `${caDirOf(this.#dir.path)} does not contain the CA keys. If they are elsewhere, set --pki-dir. ` +
           "Otherwise copy them there from another member or a backup, or " +
           "start with the --join and --token that `quorate token create` prints" +
-          (hasData ? `. To create new CAs for a single member, run \`quorate cert create-ca ${this.#dir.path}\`` : ""),
+          (hasData
+            ? `. To create new CAs for a single member, run \`quorate cert create-ca ${shellQuote(this.#dir.path)}\``
+            : ""),
       );
     }
     // An interrupted join continues with its certificate, because the token may have expired since.

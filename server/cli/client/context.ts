@@ -2,6 +2,7 @@
 
 import type { CallOptions, Client, ClientOptions } from "../../../sdk/index.ts";
 import type { RpcMethod } from "../../../sdk/internal.ts";
+import { escapeControlsInLines } from "../../lib/escape-controls.ts";
 import type { Done, Printable, PrintableKind } from "../printers/printable.ts";
 import type { Printer } from "../printers/printer.ts";
 import type { CommandTable } from "./command-description.ts";
@@ -87,9 +88,9 @@ export class CommandContext implements AsyncDisposable {
     return new ProgressBar(title, { stream: this.io.errors, isTerminalOnly: true });
   }
 
-  /** Writes a line to stderr. */
+  /** Writes a message to stderr, with control characters escaped. It may have several lines. */
   warn(message: string): void {
-    this.io.errors.write(`${message}\n`);
+    this.io.errors.write(`${escapeControlsInLines(message)}\n`);
   }
 
   /** Returns the shared client for all endpoints. */

@@ -20,7 +20,7 @@ export async function printFindings(
   const typable = findings.map((finding) =>
     finding.advice === undefined ? finding : { ...finding, advice: withNpxPrefix(finding.advice, io.environment) },
   );
-  await out.write(findingsText(typable, isColored));
+  await out.writeUnescaped(findingsText(typable, isColored));
 }
 
 /** Connection flags whose values are not secret. */

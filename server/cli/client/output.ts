@@ -1,7 +1,8 @@
-// Standard output of a client command. Writes strings and bytes unchanged, and ignores EPIPE so that `quorate get |
-// head` exits quietly.
+// Standard output of a client command. A file or a pipe gets strings and bytes unchanged, and a terminal gets them with
+// control characters escaped. EPIPE is ignored, so that `quorate get | head` exits quietly.
 
 import type { Writable } from "node:stream";
+import { escapeControlsInLines } from "../../lib/escape-controls.ts";
 
 export class Output {
   readonly #stream: Writable;
@@ -21,7 +22,13 @@ export class Output {
   }
 
   /** Writes `content` and waits for `drain` if the stream's buffer is full (backpressure). */
-  async write(content: string | Uint8Array): Promise<void> {
+  write(content: string | Uint8Array): Promise<void> {
+    if ((this.#stream as Partial<NodeJS.WriteStream>).isTTY !== true) return this.writeUnescaped(content);
+    return this.writeUnescaped(escapeControlsInLines(Buffer.from(content).toString()));
+  }
+
+  /** Like {@link write}, for text with colors. The caller must have escaped the rest. */
+  async writeUnescaped(content: string | Uint8Array): Promise<void> {
     if (this.#isGone || content.length === 0) return;
     if (this.#stream.write(content)) return;
     await new Promise<void>((resolve) => {

@@ -1,5 +1,7 @@
 // The progress bar of long-running commands, benchmarks and stress tests. It writes to stderr, so stdout stays clean.
+
 import type { Writable } from "node:stream";
+import { escapeControlsInLines } from "../../lib/escape-controls.ts";
 
 const barWidth = 30;
 const redrawIntervalMs = 100;
@@ -43,7 +45,7 @@ export class ProgressBar {
   /** Prints a permanent line above the bar. */
   log(line: string): void {
     this.clear();
-    this.#stream.write(`${line}\n`);
+    this.#stream.write(`${escapeControlsInLines(line)}\n`);
   }
 
   /** Erases the bar. The next update draws it again. */

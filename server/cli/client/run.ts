@@ -2,6 +2,7 @@
 
 import { grpcStatus } from "../../../sdk/connection/grpc-status.ts";
 import { AuthError, QuorateError } from "../../../sdk/errors.ts";
+import { escapeControlsInLines } from "../../lib/escape-controls.ts";
 import { localCredentials, needsSudo, pkiDirOf } from "../credentials/local-credentials.ts";
 import { withTlsFlags } from "../credentials/tls-advice.ts";
 import { withNpxPrefix } from "../npx-prefix.ts";
@@ -92,12 +93,13 @@ async function runCommand(
 function report(thrown: unknown, { errors, environment }: Io): number {
   const error = firstOf(thrown);
   if (error instanceof SilentExit) return error.status;
+  const write = (text: string): void => void errors.write(escapeControlsInLines(text));
   if (error instanceof UsageError) {
     const help = ["quorate", ...error.words, "--help"].join(" ");
-    errors.write(`Error: ${error.message}\n${withNpxPrefix(`Run '${help}' for usage.`, environment)}\n`);
+    write(`Error: ${error.message}\n${withNpxPrefix(`Run '${help}' for usage.`, environment)}\n`);
     return error.status;
   }
-  errors.write(withNpxPrefix(`Error: ${messageOf(error)}\n${adviceFor(error)}`, environment));
+  write(withNpxPrefix(`Error: ${messageOf(error)}\n${adviceFor(error)}`, environment));
   return statusOf(error);
 }
 

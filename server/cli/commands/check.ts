@@ -3,6 +3,7 @@
 import type { Client } from "../../../sdk/index.ts";
 import { readTls as loadTls, rpcMethods } from "../../../sdk/internal.ts";
 import { goQuote } from "../../lib/go-text.ts";
+import { shellQuote, shellQuotePositional } from "../../lib/shell-quote.ts";
 import { httpGetText } from "../../lib/system/system-http-get.ts";
 import type { Command } from "../client/command.ts";
 import { flag } from "../client/command-description.ts";
@@ -157,9 +158,9 @@ const longCall = { timeout: 600_000 } as const;
 
 async function expectNoKeys(client: Client, prefix: Uint8Array): Promise<void> {
   if ((await client.kv.count({ prefix })) === 0) return;
-  const shown = Buffer.from(prefix).toString();
-  const where = client.namespace === "" ? "" : ` --namespace ${client.namespace}`;
-  const text = `prefix ${goQuote(prefix)} has keys. Delete with quorate del --prefix ${shown}${where} first`;
+  const shown = shellQuotePositional(Buffer.from(prefix).toString());
+  const where = client.namespace === "" ? "" : ` --namespace=${shellQuote(client.namespace)}`;
+  const text = `prefix ${goQuote(prefix)} has keys. Delete with quorate del${where} --prefix ${shown} first`;
   throw new CommandError(text, exitStatus.invalidInput);
 }
 

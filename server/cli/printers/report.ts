@@ -1,4 +1,5 @@
 // Output of the commands that etcdctl does not have: text and tables on a terminal, JSON otherwise.
+import { escapeControls } from "../../lib/escape-controls.ts";
 import { CommandError, exitStatus } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";
 import { drawTable } from "./table.ts";
@@ -20,16 +21,14 @@ export function isJsonOutput(context: CommandContext): boolean {
 export const print = (context: CommandContext, value: unknown, toText: () => string): Promise<void> =>
   context.out.write(isJsonOutput(context) ? `${JSON.stringify(value, null, 2)}\n` : toText());
 
-/** Escapes control characters. Other clients write names, messages and reasons, and a terminal would interpret them. */
-export const escapeControls = (text: string): string =>
-  text.replace(/\p{Cc}/gu, (char) => `\\x${char.charCodeAt(0).toString(16).padStart(2, "0")}`);
+export { escapeControls };
 
 export const lines = (texts: readonly string[]): string => texts.map((text) => `${escapeControls(text)}\n`).join("");
 
 export const table = (headings: readonly string[], rows: readonly (readonly (string | number)[])[]): string =>
   drawTable(
     headings,
-    rows.map((row) => row.map((cell) => escapeControls(String(cell)))),
+    rows.map((row) => row.map(String)),
   );
 
 /** Removes the fraction of a second from an ISO time. */

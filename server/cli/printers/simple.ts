@@ -2,6 +2,7 @@
 
 import type { wire, wireKv } from "../../../sdk/internal.ts";
 import { prefixEnd } from "../../../sdk/keys/keys.ts";
+import { escapeControls } from "../../lib/escape-controls.ts";
 import { goDuration, goSize, hexBytes, leaseId } from "../../lib/go-text.ts";
 import type { EndpointHealth, PrintableOf, Views } from "./printable.ts";
 
@@ -63,7 +64,7 @@ export const memberCells = ({ ID, name, peerURLs, clientURLs, isLearner }: wire.
   String(isLearner),
 ];
 
-const lines = (texts: readonly string[]): string => texts.map((text) => `${text}\n`).join("");
+const lines = (texts: readonly string[]): string => texts.map((text) => `${escapeControls(text)}\n`).join("");
 
 export const snapshotCells = ({
   hash,
@@ -80,7 +81,7 @@ export const snapshotCells = ({
 ];
 
 export const simpleViews: Views = {
-  "service-list": ({ services }) => join(services.map(({ name }) => `${name}\n`)),
+  "service-list": ({ services }) => lines(services.map(({ name }) => name)),
   "service-show": ({ instances }) =>
     lines(instances.flatMap(({ address, state }) => (state === "listed" ? [address] : []))),
   get: ({ response, isValueOnly }, isHex) => rangeText(response, isHex, isValueOnly),

@@ -1,6 +1,7 @@
 // `-w table`: etcdctl's table layout, with centered headings and right-aligned cells.
 
 import stringWidth from "string-width";
+import { escapeControls } from "../../lib/escape-controls.ts";
 import { goDuration } from "../../lib/go-text.ts";
 import type { Views } from "./printable.ts";
 import { memberCells, snapshotCells, statusCells } from "./simple.ts";
@@ -56,7 +57,7 @@ export const tableViews: Views = {
         zone ?? "",
         String(weight),
         kind === "persistent" || kind === "go-zero" ? `${state} (${kind})` : state,
-        // The reason is the output of a check, and may contain line breaks or terminal escapes.
+        // The reason is the output of a check, and often has line breaks.
         reason?.replace(/\p{Cc}+/gu, " ") ?? "",
         registeredAt?.toISOString().replace(/\.\d+/, "") ?? "",
         remainingMs === undefined ? "never" : goDuration(remainingMs * 1e6),
@@ -69,7 +70,8 @@ export const tableViews: Views = {
     drawTable(["Hash", "Hash Revision", "Compact Revision"], [[hash, revision, compactRevision].map(String)]),
 };
 
-export function drawTable(headings: readonly string[], rows: readonly (readonly string[])[]): string {
+export function drawTable(headings: readonly string[], texts: readonly (readonly string[])[]): string {
+  const rows = texts.map((cells) => cells.map(escapeControls));
   const widths = headings.map((heading, column) =>
     Math.max(...[heading, ...rows.map((row) => row[column]!)].map((cell) => stringWidth(cell))),
   );

@@ -1,4 +1,5 @@
 // Arguments, flags and error advice shared by the `service` commands.
+
 import { parseJson } from "../../../recipes/config/config-value.ts";
 import type { RegisterOptions } from "../../../recipes/index.ts";
 import { advertisedAddress } from "../../../recipes/registry/records/address.ts";
@@ -7,6 +8,7 @@ import { checkEnvoySettings } from "../../../recipes/registry/records/envoy-sett
 import { QuorateError } from "../../../sdk/index.ts";
 import { parseServicePrefix } from "../../../sdk/internal/service-prefix.ts";
 import { isObject } from "../../lib/json-fields.ts";
+import { shellQuote } from "../../lib/shell-quote.ts";
 import { flag } from "../client/command-description.ts";
 import { badArguments, CommandError } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";
@@ -80,7 +82,7 @@ export const advise =
   (error: unknown): never => {
     if (!(error instanceof QuorateError) || error.code !== "PERMISSION_DENIED") throw error;
     const keys = namespace + parseServicePrefix(flags.string("service-prefix")) + prefix;
-    const grant = `quorate role grant-permission ROLE ${permission} "${keys}" --prefix`;
+    const grant = `quorate role grant-permission ROLE ${permission} ${shellQuote(keys)} --prefix`;
     const other = prefix === "" ? ", or specify a prefix that the user can read" : "";
     throw new CommandError(`${error.message}: to grant access to one of the user's roles, run ${grant}${other}`);
   };

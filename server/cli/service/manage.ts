@@ -3,6 +3,7 @@
 import { type InstanceRequestResult, Registry, type ServiceInstance } from "../../../recipes/index.ts";
 import { checkedService } from "../../../recipes/registry/records/endpoint-record.ts";
 import type { CallOptions } from "../../../sdk/index.ts";
+import { shellQuotePositional } from "../../lib/shell-quote.ts";
 import type { Command } from "../client/command.ts";
 import { flag } from "../client/command-description.ts";
 import { badArguments, CommandError } from "../client/command-error.ts";
@@ -35,7 +36,9 @@ async function select(context: CommandContext, { name: command, usage }: Command
   const byId = all.filter(({ id, key }) => id === wanted || key === wanted);
   const instances = byId.length > 0 ? byId : all.filter(({ address }) => address === wanted);
   if (instances.length === 0) {
-    throw new CommandError(`service ${service} has no instance ${wanted}: run quorate service show ${service}`);
+    throw new CommandError(
+      `service ${service} has no instance ${wanted}: run quorate service show ${shellQuotePositional(service)}`,
+    );
   }
   return { registry, service, instances, wait };
 }

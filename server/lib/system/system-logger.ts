@@ -1,5 +1,6 @@
 // Formats log entries as lines of text. The JSON format uses etcd's keys, so existing log tooling works. Lines are
 // passed to the caller's `write`, which must not throw.
+import { escapeControls } from "../escape-controls.ts";
 import { auditCaller, type LogFields, type Logger, type LogLevel, logLevelRank } from "../logger.ts";
 
 /**
@@ -34,20 +35,23 @@ export function createSystemLogger(options: SystemLoggerOptions, caller = "quora
 
 type ToLine = (level: LogLevel, caller: string, message: string, fields: LogFields) => string;
 
+const toJson = (fields: LogFields): string => escapeControls(JSON.stringify(fields, printable));
+
+/** Messages and fields may contain text from clients, so each format escapes its control characters. */
 const formats: { readonly [F in LogFormat]: ToLine } = {
   json: (level, caller, message, fields) => {
     const { level: _l, ts: _t, caller: _c, msg: _m, ...rest } = fields;
-    return JSON.stringify({ level, ts: new Date().toISOString(), caller, msg: message, ...rest }, printable);
+    return toJson({ level, ts: new Date().toISOString(), caller, msg: message, ...rest });
   },
   console: (level, caller, message, fields) => {
-    const rest = Object.keys(fields).length === 0 ? "" : `\t${JSON.stringify(fields, printable)}`;
-    return `${new Date().toISOString()}\t${level}\t${caller}\t${message}${rest}`;
+    const rest = Object.keys(fields).length === 0 ? "" : `\t${toJson(fields)}`;
+    return `${new Date().toISOString()}\t${level}\t${caller}\t${escapeControls(message)}${rest}`;
   },
   friendly: (level, _caller, message, fields) => {
     const rest = Object.entries(fields)
       .filter(([, value]) => value !== undefined)
       .map(([name, value]) => ` ${name}=${friendlyValue(value)}`);
-    return `${level === "info" ? "" : `${level}: `}${message}${rest.join("")}`;
+    return escapeControls(`${level === "info" ? "" : `${level}: `}${message}${rest.join("")}`);
   },
 };
 

@@ -292,11 +292,11 @@ function defineTests(target: Target): void {
     const asGuest = (...args: readonly string[]) =>
       runInProcess(["--endpoints", guarded.endpoint, "--user=guest:guest", "service", ...args]);
     for (const [args, permission] of [
-      [["list"], 'read "services/" --prefix, or specify a prefix that the user can read'],
-      [["list", "shop/"], 'read "services/shop/" --prefix'],
-      [["show", "shop"], 'read "services/shop/" --prefix'],
-      [["register", "shop", "--address=a:1"], 'readwrite "services/shop/" --prefix'],
-      [["register", "shop", "--address=a:1", "--", "sleep", "1000"], 'readwrite "services/shop/" --prefix'],
+      [["list"], "read services/ --prefix, or specify a prefix that the user can read"],
+      [["list", "shop/"], "read services/shop/ --prefix"],
+      [["show", "shop"], "read services/shop/ --prefix"],
+      [["register", "shop", "--address=a:1"], "readwrite services/shop/ --prefix"],
+      [["register", "shop", "--address=a:1", "--", "sleep", "1000"], "readwrite services/shop/ --prefix"],
     ] as const) {
       const { status, stderr } = await asGuest(...args);
       assert.equal(status, 1);
