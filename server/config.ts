@@ -177,6 +177,8 @@ export interface BackupConfig {
   readonly intervalMs: number;
   /** Number of backups that are retained; at least 1. `--max-backups`, default 72. */
   readonly maxBackups: number;
+  /** Whether the location is the default one, inside the data directory. Its backups give way to the store. */
+  readonly isLocal?: boolean;
 }
 
 /** Generates a self-signed certificate at the first start. The `TlsRules` apply only to client URLs. */

@@ -54,6 +54,7 @@ import { DisposableStack } from "./member/disposable-stack.ts";
 import type { Env, MemberDirs } from "./member/env.ts";
 import { FeatureVersionMonitor } from "./member/feature-version-monitor.ts";
 import { checkClusterRecord, replaceClusterRecord, startScaleDown, writeClusterRecord } from "./member/kubernetes.ts";
+import { guardLocalBackups } from "./member/local-backups.ts";
 import { fetchCaKeysAfterJoin, openManagedPki, recordTlsRequired } from "./member/managed-pki.ts";
 import type { Membership } from "./member/membership.ts";
 import { MemberMemory, minSharedConnections } from "./member/memory.ts";
@@ -275,6 +276,7 @@ async function buildInDirs(
   const { env, config, logger, parts } = context;
   const { clock, disk } = env;
   const removal = new AbortController();
+  const backupSpace = await guardLocalBackups(context, dirs.dir);
   const force = { disk, dir: dirs.dir, hasFlag: config.forceNewCluster, checkStore: () => env.checkStore?.(dirs.dir) };
   const { credentials, hasCrashed, storage, core } = await withForceChecks(force, () =>
     openMember(context, dirs, () => {
@@ -310,7 +312,7 @@ async function buildInDirs(
 
   const { memberId, clusterId } = credentials.identity;
   const { memory } = storage;
-  parts.add(await startAutoMaintenance(context, { core, memory, dirs, clusterId, randomId }));
+  parts.add(await startAutoMaintenance(context, { core, memory, dirs, clusterId, randomId, backupSpace }));
   const clientUrls = config.advertiseClientUrls.length > 0 ? config.advertiseClientUrls : urls.clientUrls;
   const { directoryId } = core.peerVerifier.identity;
   await publish(replica, { id: memberId, name: config.name, clientUrls, directoryId }, { randomId, clock, logger });

@@ -5,6 +5,7 @@ import type { Logger } from "../lib/logger.ts";
 import type { Metrics } from "../lib/metrics/metrics.ts";
 import { sleep } from "../lib/sleep.ts";
 import { type BackupLedger, isSame, type Upload } from "./ledger.ts";
+import type { LocalSpace } from "./local-space.ts";
 import {
   type BackupInfo,
   type BackupLocation,
@@ -33,6 +34,8 @@ export interface BackupSchedulerOptions {
   /** Changes whenever a user, a role, a quota or a cluster setting such as the encrypted CAs does. */
   readonly credentialsVersion: () => string;
   readonly ledger: BackupLedger;
+  /** Set if the location is on the data volume. */
+  readonly space: LocalSpace | undefined;
 }
 
 export const maxCheckIntervalMs = 12_000;
@@ -72,6 +75,7 @@ export class BackupScheduler {
   #matched: Upload | undefined;
   /** Since when this member has waited for the leader's backup of the current period. */
   #waitingSinceMs: number | undefined;
+  #yieldedCount = 0;
   #failures = 0;
   #retryAtMs = Number.NEGATIVE_INFINITY;
   #refreshAtMs = Number.NEGATIVE_INFINITY;
@@ -109,9 +113,12 @@ export class BackupScheduler {
 
   /** Never rejects. */
   async #run(): Promise<void> {
-    const { clock, intervalMs, isLeader } = this.#options;
+    const { clock, intervalMs, isLeader, space } = this.#options;
     const { signal } = this.#closed;
     while (!signal.aborted) {
+      // The latest backup may have given way to the store.
+      if (space !== undefined && space.yieldedCount !== this.#yieldedCount)
+        [this.#matched, this.#yieldedCount] = [undefined, space.yieldedCount];
       this.#waitingSinceMs = this.#isPeriodDone() ? undefined : (this.#waitingSinceMs ?? clock.nowMs());
       if (clock.nowMs() >= this.#retryAtMs) {
         if (isLeader() && this.#isDue()) await this.#attempt(isLeader, (signal) => this.#backUp(signal));
@@ -338,10 +345,14 @@ export class BackupScheduler {
     signal: AbortSignal,
     asMember?: { readonly memberId: bigint; readonly minMs: number },
   ): Promise<BackupInfo> {
-    const { location, ledger, clusterId, clock, logger, takeSnapshot } = this.#options;
+    const { location, ledger, clusterId, clock, logger, takeSnapshot, space } = this.#options;
     const startedMs = clock.nowMs();
     const createdAtMs = Math.max(Math.floor(clock.wallMs() / 1000) * 1000, asMember?.minMs ?? 0);
     const snapshot = await takeSnapshot(signal);
+    await space?.makeRoom(snapshot.sizeBytes + digestBytes, signal).catch(async (error: unknown) => {
+      await snapshot.close();
+      throw error;
+    });
     const { revision } = snapshot;
     const backup = {
       clusterId,

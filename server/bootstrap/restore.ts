@@ -16,6 +16,7 @@ import { LmdbStore } from "../core/storage/lmdb-store.ts";
 import { DataDirLockedError, lockDir, lockFileNames } from "../datadir/dir-lock.ts";
 import {
   type FirstMember,
+  localBackupsName,
   otherPeerUrls,
   StartError,
   unfinishedName,
@@ -84,7 +85,7 @@ export class RestoreError extends Error {
 export async function restoreMember(options: RestoreOptions): Promise<RestoreResult> {
   const { path, member } = options;
   // An interrupted restore leaves its output, and a start that found no data leaves its lock.
-  checkEmpty("data-dir", member.dataDir, [unfinishedName]);
+  checkEmpty("data-dir", member.dataDir, [unfinishedName, localBackupsName]);
   if (member.walDir !== undefined) checkEmpty("wal-dir", member.walDir, [unfinishedName, ...lockFileNames]);
   const file = openSnapshot(path);
   try {

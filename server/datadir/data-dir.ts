@@ -20,7 +20,9 @@ export function openDataDir(dataDir: string): Promise<string> {
         throw new StartError(`${dataDir} contains the data of an etcd member; choose another --data-dir`);
       }
     } else if (names.includes(unfinishedName)) {
-      throw new StartError(`${dataDir} contains an incomplete restore; run the restore again, or empty the directory`);
+      throw new StartError(
+        `${dataDir} contains an incomplete restore; run the restore again, or delete ${unfinishedName} there`,
+      );
     }
     systemDisk.makeDir(dir);
     await fsyncParents(parents);

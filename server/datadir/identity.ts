@@ -66,6 +66,9 @@ export class MissingDataError extends StartError {
 }
 
 const fileName = "identity.json";
+/** The default backup location inside the data directory. It is beside `member`, so a repair leaves it alone. */
+export const localBackupsName = "backups";
+
 export const hasIdentity = (disk: Disk, dir: string): boolean => disk.list(dir).includes(fileName);
 /** Subdirectory of the data directory that a restore writes to. It is renamed to `member` when complete. */
 export const unfinishedName = "member.restoring";

@@ -1,5 +1,6 @@
 // Wires up scheduled backups.
 import { createHash } from "node:crypto";
+import type { LocalSpace } from "../backup/local-space.ts";
 import { isBackedUp } from "../backup/snapshot-extensions.ts";
 import { Snapshots } from "../backup/snapshots.ts";
 import type { BackupConfig } from "../config.ts";
@@ -15,6 +16,8 @@ export interface ScheduledBackupsOptions {
   readonly clusterId: bigint;
   readonly dirs: MemberDirs;
   readonly randomId: () => bigint;
+  /** Set for the default location. */
+  readonly backupSpace: LocalSpace | undefined;
 }
 
 /** Digests what an operator has configured. The records of renewals are left out, because clients change them at any time. */
@@ -30,7 +33,7 @@ function credentialsVersionOf({ auth, settings, quotas }: StateMachine): string 
 export async function startScheduledBackups(
   context: MemberContext,
   config: BackupConfig,
-  { core, clusterId, dirs, randomId }: ScheduledBackupsOptions,
+  { core, clusterId, dirs, randomId, backupSpace }: ScheduledBackupsOptions,
 ): Promise<() => Promise<void>> {
   const { env, metrics } = context;
   const { clock } = env;
@@ -84,7 +87,9 @@ export async function startScheduledBackups(
     takeSnapshot: async (signal) => ({ ...(await snapshots.take(signal)), revision: sealedRevision }),
     credentialsVersion: () => credentialsVersionOf(machine),
     ledger,
+    space: backupSpace,
   });
+  metrics.gauge("quorate_backup_local").set(config.isLocal ? 1 : 0);
   metrics.gauge("quorate_backup_interval_seconds").set(config.intervalMs / 1000);
   metrics.beforeScrape(() => {
     metrics.gauge("quorate_backup_age_seconds").set(scheduler.ageMs / 1000);

@@ -205,8 +205,8 @@ async function printNextSteps(
   const pkiDir = memberPkiDirOf(context, member.dataDir);
   if (result.sealedCas !== undefined && !new PkiDir(pkiDir).canSign) {
     context.warn(
-      "The snapshot contains the CAs. Unless you have replaced them since, delete the data directory and restore with " +
-        "--recovery-key-file to keep them.",
+      "The snapshot contains the CAs. Unless you have replaced them since, " +
+        `delete ${join(member.dataDir, "member")} and restore with --recovery-key-file to keep them.`,
     );
   }
   if (new PkiDir(pkiDir).canSign) context.warn(describeCas(pkiDir, result.sealedCas, hasRestoredCas));

@@ -1,6 +1,7 @@
 // What a member with managed certificates tells the operator once it is ready.
 import { fstatSync } from "node:fs";
 import { resolve } from "node:path";
+import { joinSettingsOf } from "../../backup/join-settings.ts";
 import type { MemberConfig } from "../../config.ts";
 import { shellQuote } from "../../lib/shell-quote.ts";
 import { linkPkiDir } from "../credentials/local-credentials.ts";
@@ -51,7 +52,7 @@ function initializedText(config: MemberConfig, token: string, program: string, c
   return `
 Initialized the cluster, with mutual TLS and RBAC. To add a member, run this on its machine within 24 hours:
 
-  ${program} --join ${shellQuote(config.initialAdvertisePeerUrls.join())} --token ${token}${backupFlags(config.backup)}
+  ${program} --join ${shellQuote(config.initialAdvertisePeerUrls.join())} --token ${token}${backupFlags(joinSettingsOf(config.backup, true))}
 
 On this machine, client commands authenticate as root:
 

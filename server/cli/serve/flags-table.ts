@@ -355,10 +355,11 @@ export const flagGroups: readonly FlagGroup[] = [
         "backup-location",
         "string",
         "",
-        "Directory or s3://bucket/prefix for scheduled backups; add ?endpoint=URL for other S3 servers. Empty disables them.",
+        "Directory or s3://bucket/prefix for scheduled backups; add ?endpoint=URL for other S3 servers. " +
+          "With managed certificates, the default is <data-dir>/backups. `none` disables them.",
       ),
-      used("backup-interval", "duration", "1h", "Time between scheduled backups."),
-      used("max-backups", "integer", "72", "Number of scheduled backups that are retained."),
+      used("backup-interval", "duration", "1h", "Time between scheduled backups; 12h in the default location."),
+      used("max-backups", "integer", "72", "Number of scheduled backups that are retained; 5 in the default location."),
     ],
   },
   {

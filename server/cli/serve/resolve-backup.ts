@@ -1,22 +1,39 @@
 // Resolves the flags of scheduled backups.
+import { resolve } from "node:path";
 import { awsSdkInstallCommand, BackupLocationError, parseLocation } from "../../backup/location.ts";
 import type { BackupConfig } from "../../config.ts";
+import { localBackupsName } from "../../datadir/identity.ts";
 import type { Problem } from "./setting.ts";
 import type { SettingsTable } from "./settings-table.ts";
 
-/** Returns undefined if backups are disabled. */
-export function resolveBackup(table: SettingsTable, problems: Problem[], warnings: string[]): BackupConfig | undefined {
+/** The schedule of the default location, as in k3s. It is sparser than that of the flags, because it uses the data volume. */
+export const localSchedule = { intervalMs: 12 * 3_600_000, maxBackups: 5 } as const;
+
+/**
+ * Returns undefined if backups are disabled.
+ *
+ * @param managedDataDir The data directory of a member with managed certificates, which has backups by default.
+ */
+export function resolveBackup(
+  table: SettingsTable,
+  managedDataDir: string | undefined,
+  problems: Problem[],
+  warnings: string[],
+): BackupConfig | undefined {
+  const isSet = (name: string): boolean => table.setting(name) !== undefined;
+  const isLocal = managedDataDir !== undefined && !isSet("backup-location");
   const location = table.string("backup-location");
-  const intervalMs = table.durationMs("backup-interval");
-  const maxBackups = table.integer("max-backups");
+  const intervalMs =
+    isLocal && !isSet("backup-interval") ? localSchedule.intervalMs : table.durationMs("backup-interval");
+  const maxBackups = isLocal && !isSet("max-backups") ? localSchedule.maxBackups : table.integer("max-backups");
   // The time in a backup's name has a resolution of one second.
   if (intervalMs < 1000 || intervalMs % 1000 !== 0)
     problems.push(table.problem("backup-interval", "at least 1s, in whole seconds", "1h"));
   if (maxBackups < 1) problems.push(table.problem("max-backups", "at least 1", "72"));
-  if (location === "") {
+  if (isLocal) return { location: resolve(managedDataDir, localBackupsName), intervalMs, maxBackups, isLocal };
+  if (location === "" || location === "none") {
     for (const name of ["backup-interval", "max-backups"])
-      if (table.setting(name) !== undefined)
-        warnings.push(`${table.label(name)} has no effect without --backup-location`);
+      if (isSet(name)) warnings.push(`${table.label(name)} has no effect without --backup-location`);
     return undefined;
   }
   try {

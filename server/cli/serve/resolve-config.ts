@@ -92,7 +92,7 @@ export async function resolveConfig(
     warnings.push(`${label}=${text} is ignored, because TLS is configured. Set --${flag.name}`);
   }
   const discovery = resolveDiscovery(merged.table, problems);
-  const configured = resolveMember(merged.table, environment, problems, warnings);
+  const configured = resolveMember(merged.table, environment, pki !== undefined, problems, warnings);
   const log = resolveLog(merged.table, problems);
   problems.push(...(await checkSidecars(merged.table, environment)));
   if (problems.length > 0) return { kind: "problems", problems };
@@ -119,6 +119,7 @@ async function fileSettings(parts: readonly Settings[]): Promise<Settings> {
 function resolveMember(
   table: SettingsTable,
   environment: Environment,
+  hasManagedCertificates: boolean,
   problems: Problem[],
   warnings: string[],
 ): MemberConfig {
@@ -138,10 +139,10 @@ function resolveMember(
       suggestion: `--advertise-client-urls=${table.string("listen-client-urls")}`,
     });
   }
-  const backup = resolveBackup(table, problems, warnings);
   const maxFeatureVersion = table.integer("max-feature-version");
   const progressMs = table.durationMs("watch-progress-notify-interval");
   const dataDir = table.setting("data-dir")?.text ?? `${name}.quorate`;
+  const backup = resolveBackup(table, hasManagedCertificates ? dataDir : undefined, problems, warnings);
   return {
     name,
     dataDir,

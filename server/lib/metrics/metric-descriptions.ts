@@ -353,6 +353,10 @@ export const descriptions: { readonly [name: string]: Description } = {
     help: "Age of the cluster's last verified backup, or the member's uptime if it knows of none; 0 without backups.",
   },
   quorate_backup_interval_seconds: { kind: "gauge", help: "Time between scheduled backups; 0 if they are disabled." },
+  quorate_backup_local: {
+    kind: "gauge",
+    help: "1 if the member keeps its backups in its data directory, which is the default with managed certificates.",
+  },
   quorate_backup_consecutive_failures: {
     kind: "gauge",
     help: "Scheduled backups that have failed on this member since its last success.",

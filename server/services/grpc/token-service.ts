@@ -2,6 +2,7 @@
 
 import { ServerError, Status } from "nice-grpc-common";
 import { JoinTokensDefinition, type TokenInfo } from "../../../proto/gen/quoratepb/token.ts";
+import { joinSettingsOf, type OwnBackupSettings } from "../../backup/join-settings.ts";
 import type { Clock } from "../../lib/clock.ts";
 import {
   formatJoinToken,
@@ -21,7 +22,7 @@ import type { ServiceOptions } from "./service-options.ts";
 export interface TokenServiceOptions extends ServiceOptions, Pick<CertificateOptions, "pki"> {
   readonly clock: Clock;
   /** Undefined without scheduled backups. */
-  readonly backup?: { readonly location: string; readonly intervalMs: number; readonly maxBackups: number } | undefined;
+  readonly backup?: OwnBackupSettings | undefined;
 }
 
 const path = (method: string): string => `/${JoinTokensDefinition.fullName}/${method}`;
@@ -94,7 +95,7 @@ export function createTokenService(options: TokenServiceOptions): BoundService {
         token: formatJoinToken(token),
         info: tokens().find(({ id }) => id === token.id),
         joinUrls: voters.flatMap(({ peerUrls }) => peerUrls),
-        backup: backup && { ...backup, intervalMs: BigInt(backup.intervalMs), maxBackups: BigInt(backup.maxBackups) },
+        backup: joinSettingsOf(backup, hasManagedCertificates),
       };
     }),
     tokenList: interceptor.unary(path("TokenList"), async (_request, _context, caller) => {

@@ -100,6 +100,8 @@ export interface BackupMetrics {
   readonly foreignFiles: number;
   /** Failed attempts since this member's last success. */
   readonly failures: number;
+  /** Whether the backups are in the member's data directory. */
+  readonly isLocal: boolean;
 }
 
 export interface FeatureVersions {
@@ -139,11 +141,12 @@ export function readMemberMetrics(page: string, readAtMs: number): MemberMetrics
       .filter((id) => id !== memberId);
   const known = remotesOf("etcd_network_known_peers");
   const active = remotesOf("etcd_network_active_peers").filter((id) => known.includes(id));
-  const [ageSeconds = 0, intervalSeconds = 0, failures = 0, foreignFiles = 0] = [
+  const [ageSeconds = 0, intervalSeconds = 0, failures = 0, foreignFiles = 0, local = 0] = [
     "age_seconds",
     "interval_seconds",
     "consecutive_failures",
     "foreign_files",
+    "local",
   ].map((name) => total(`quorate_backup_${name}`));
   return {
     readAtMs,
@@ -183,7 +186,8 @@ export function readMemberMetrics(page: string, readAtMs: number): MemberMetrics
     isDiskFull: total("quorate_disk_full") === 1,
     ...certificatesOf(samples),
     lacksRecoveryKey: total("quorate_snapshot_has_cas") === 0,
-    backups: intervalSeconds > 0 ? { ageSeconds, intervalSeconds, failures, foreignFiles } : undefined,
+    backups:
+      intervalSeconds > 0 ? { ageSeconds, intervalSeconds, failures, foreignFiles, isLocal: local > 0 } : undefined,
     prefixQuotas: prefixQuotasOf(samples),
     rejectedPrefixes: [...byPrefix(samples, "rejections_total").keys()],
     userShares: (samples.get("quorate_user_share_saturation") ?? []).map(({ labels, value }) => ({

@@ -239,7 +239,7 @@ export const messagesZh = {
   "quota.keys": "前缀 {prefix} 已有 {keys} 个键，配额为 {maxKeys} 个。请删除键，或用此命令将配额加倍。",
   "quota.bytes": "前缀 {prefix} 已使用 {usedBytes}，配额为 {maxBytes}。请删除键，或用此命令将配额加倍。",
   "backup.failing":
-    "{member} 上的定时备份失败。请确保其 --backup-location 可写；日志行 'failed to save backup' 给出了原因。在此之前，可用此命令在本机保存备份。",
+    "{member} 上的定时备份失败。请确保其 --backup-location 可写且空间充足；日志行 'failed to save backup' 给出了原因。在此之前，可用此命令在本机保存备份。",
   "backup.stale":
     "已有 {ageSeconds}没有成功的备份，而备份间隔为 {intervalSeconds}。备份首先由领导者执行，因此请在每个成员上设置 --backup-location。在此之前，可用此命令在本机保存备份。",
   "backup.partial":
@@ -248,6 +248,8 @@ export const messagesZh = {
     "备份位置中有并非由本集群保存的备份（{count} 个）。它们不会被清理，恢复时必须指定文件。请为每个集群设置各自的 --backup-location，并归档恢复快照或强制启动之前的文件；quorate snapshot list 可列出它们。",
   "backup.noCas":
     "快照中不含当前的 CA，恢复后所有客户端都需要新证书。请在任一成员上运行 quorate cert create-recovery-key；如果正在轮换 CA，请在重启各成员之后再运行。",
+  "backup.local":
+    "每个成员每隔 {intervalSeconds}在自己的数据目录中保存一次备份。机器或其存储卷丢失时，这些备份也会丢失。请将 --backup-location 设为 S3 或共享卷。",
   "backup.good": "备份间隔为 {intervalSeconds}，没有逾期的备份。",
 
   // --- doctor: addresses and certificates ---

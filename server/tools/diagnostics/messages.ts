@@ -270,7 +270,7 @@ export const texts = {
   "quota.bytes":
     "The prefix {prefix} uses {usedBytes} of its {maxBytes} quota. Delete keys, or double the quota with this command.",
   "backup.failing":
-    "Scheduled backups are failing on {member}. Make its --backup-location writable; the log line 'failed to save backup' gives the cause. Until then, this command saves a backup here.",
+    "Scheduled backups are failing on {member}. Make its --backup-location writable, and check its free space; the log line 'failed to save backup' gives the cause. Until then, this command saves a backup here.",
   "backup.stale":
     "No backup has succeeded for {ageSeconds}, although one is due every {intervalSeconds}. The leader saves each backup first, so set --backup-location on every member. Until then, this command saves a backup here.",
   "backup.partial":
@@ -279,6 +279,8 @@ export const texts = {
     "The backup location holds backups that this cluster did not save ({count}). They are never pruned, and a restore has to name its file. Give each cluster its own --backup-location, and archive the files from before a restore or a forced start; quorate snapshot list shows them.",
   "backup.noCas":
     "Snapshots do not contain the current CAs, so every client would need a new certificate after a restore. Run quorate cert create-recovery-key on a member; if you are replacing the CAs, do so after the restarts.",
+  "backup.local":
+    "Each member saves a backup in its data directory every {intervalSeconds}. These backups do not survive the loss of the machines or their volumes. Set --backup-location to S3 or a shared volume.",
   "backup.good": "Backups are scheduled every {intervalSeconds}, and none is overdue.",
 
   // --- doctor: addresses and certificates ---

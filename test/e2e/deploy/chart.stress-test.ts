@@ -146,7 +146,7 @@ describe("the Helm chart", { skip }, () => {
       ["backup.location=/data", /location/],
       ["backup.location=s3://b,backup.existingClaim=c", /both backup.location and/],
       ["backup.credentialsSecret=s3", /backup.credentialsSecret has no effect/],
-      ["backup.interval=2h", /no location/],
+      ["backup.interval=2h,backup.location=none", /backup.location is none/],
       ["tls.extraHosts={*.example.com}", /extraHosts/],
       ["extraArgs={--force-new-cluster}", /a cluster of its own/],
       ["extraEnv[0].name=ETCD_FORCE_NEW_CLUSTER", /a cluster of its own/],

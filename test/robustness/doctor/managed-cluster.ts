@@ -17,27 +17,27 @@ export async function testManagedCluster(): Promise<void> {
 
   const founder = await cluster.launch(0, ["init"]);
   await founder.waitForOutput("qrk1.");
-  await diagnose(["quorum.single"], flags, logs);
+  await diagnose(["quorum.single", "backup.local"], flags, logs);
   const joinFlags = joinFlagsOf(founder.stdout);
   for (const index of [1, 2]) await cluster.launch(index, joinFlags);
-  await diagnose([], flags, logs);
+  await diagnose(["backup.local"], flags, logs);
   assert.equal((await runInProcess([...flags, "put", "k", "kept"])).status, 0);
   const logLength = founder.stderr.length;
-  await diagnose([], flags, logs);
+  await diagnose(["backup.local"], flags, logs);
   assert.doesNotMatch(founder.stderr.slice(logLength), /rejected connection on peer endpoint/);
 
   // A wiped member only needs to be started.
-  const down = ["member.dead", "member.rejoin", "quorum.bare"] as const;
+  const down = ["member.dead", "member.rejoin", "quorum.bare", "backup.local"] as const;
   await members[1]!.kill();
   rmSync(join(dir, "m2", "data"), { recursive: true });
   assert.match((await diagnose(down, flags, logs))("member.dead").text, /^m2 .* Start it if it has stopped\./);
   await cluster.launch(1, joinFlags);
-  await diagnose([], flags, logs);
+  await diagnose(["backup.local"], flags, logs);
 
   await members[2]!.kill();
   rmSync(join(dir, "m3"), { recursive: true });
   await cluster.launch(2, joinFlagsOf(await runAdvice((await diagnose(down, flags, logs))("member.rejoin"), dir)));
-  await diagnose([], flags, logs);
+  await diagnose(["backup.local"], flags, logs);
   const { stdout } = await runInProcess([...flags, `--endpoints=${cluster.endpoints[2]}`, "get", "k"]);
   assert.equal(stdout.toString(), "k\nkept\n");
 }

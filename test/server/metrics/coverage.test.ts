@@ -49,6 +49,7 @@ const testedElsewhere: { readonly [metric: string]: string } = {
   quorate_backup_age_seconds: "server/backup/scheduled.test.ts",
   quorate_backup_interval_seconds: "server/backup/scheduled.test.ts",
   quorate_backup_consecutive_failures: "robustness/doctor/storage-scenarios.ts",
+  quorate_backup_local: "server/backup/default-backups.test.ts",
   quorate_backup_foreign_files: "server/backup/shared-location.test.ts",
   quorate_backup_failures_total: "server/backup/scheduled.test.ts",
   etcd_grpc_proxy_events_coalescing_total: "server/tools/proxy/grpc-proxy.test.ts",

@@ -36,13 +36,14 @@ tls:
   extraHosts: []
 
 backup:
-  # s3://bucket/prefix, with the URL parameters of --backup-location.
+  # s3://bucket/prefix, with the URL parameters of --backup-location, or none for no backups.
+  # Default: each member keeps backups on its own volume, and they are lost with it.
   location: ""
   # Instead of S3: a PersistentVolumeClaim that all pods can mount (ReadWriteMany). It is mounted at /backups.
   existingClaim: ""
   # A Secret with variables such as AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.
   credentialsSecret: ""
-  # Default: every hour, and the last 72.
+  # Default: every hour, and the last 72. On the members' own volumes: every 12 hours, and the last 5.
   interval: ""
   maxBackups: 0
 

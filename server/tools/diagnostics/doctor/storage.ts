@@ -164,5 +164,6 @@ export function checkBackups({ report }: CheckContext): readonly Finding[] {
   const withoutBackups = report.members.filter(({ metrics }) => metrics !== undefined && metrics.backups === undefined);
   if (withoutBackups.length > 0)
     return withoutBackups.map((member) => finding("warning", "backup.partial", { member: nameOf(member) }));
+  if (members.every(({ isLocal }) => isLocal)) return [finding("note", "backup.local", { intervalSeconds })];
   return [finding("good", "backup.good", { intervalSeconds })];
 }

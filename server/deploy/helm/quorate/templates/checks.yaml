@@ -11,11 +11,11 @@
 {{- if and $backup.location $backup.existingClaim }}
   {{- fail "failed to select the backup location: both backup.location and backup.existingClaim are set; remove one" }}
 {{- end }}
-{{- if and $backup.credentialsSecret (not $backup.location) (not (hasPrefix "s3:" .Values.restore.from)) }}
+{{- if and $backup.credentialsSecret (not (hasPrefix "s3:" $backup.location)) (not (hasPrefix "s3:" .Values.restore.from)) }}
   {{- fail "failed to configure backups: backup.credentialsSecret has no effect without an S3 location; set backup.location" }}
 {{- end }}
-{{- if and (or $backup.interval $backup.maxBackups) (not $backup.location) (not $backup.existingClaim) }}
-  {{- fail "failed to configure backups: they have a schedule but no location; set backup.location or backup.existingClaim" }}
+{{- if and (or $backup.interval $backup.maxBackups) (eq $backup.location "none") }}
+  {{- fail "failed to configure backups: they have a schedule, but backup.location is none; remove one" }}
 {{- end }}
 {{- if and $monitoring.labels (not (or $monitoring.podMonitor $monitoring.rules $monitoring.dashboard)) }}
   {{- fail "failed to configure monitoring: monitoring.labels has no effect; enable monitoring.podMonitor" }}
