@@ -256,6 +256,35 @@ describe("the Helm chart", { skip }, () => {
     await kubernetes.call("POST", "core/secrets", { metadata: { name: "own" }, data });
   });
 
+  test("an upgrade that adds DNS to xDS keeps both of its ports, also with Helm 3's kind of patch", async () => {
+    const install = ["upgrade", "--install", "--server-side=false", "ports", chartDir, required];
+    const upgrade = (values: string) => [...install, `--set=fullnameOverride=ports,xds.enabled=true,${values}`];
+    const namesOf = (ports: Resource[]) => ports.map(({ name, protocol }) => `${name}/${protocol}`).sort();
+    const expectPorts = async (): Promise<void> => {
+      const expected = ["dns-tcp/TCP", "dns/UDP", "xds/TCP"];
+      assert.deepEqual(namesOf((await kubernetes.call("GET", "core/services/ports-discovery")).spec.ports), expected);
+      const { containers } = (await kubernetes.call("GET", "apps/deployments/ports-discovery")).spec.template.spec;
+      assert.deepEqual(namesOf(containers[0].ports), [...expected, "http/TCP"].sort());
+      assert.equal(containers.length, 2);
+    };
+    for (const before of ["dns.enabled=false", "dns.enabled=true,xds.enabled=false", "dns.enabled=false"]) {
+      await helm(...upgrade(before));
+      await helm(...upgrade("dns.enabled=true"));
+      await expectPorts();
+    }
+    await helm("uninstall", "ports");
+
+    // A Service that is exposed outside the cluster has no unused ports.
+    const exposed = "discovery.service.type=NodePort,dns.enabled";
+    await helm(...upgrade(`${exposed}=false`));
+    const { stderr } = await kubernetes.helm(...upgrade(`${exposed}=true`));
+    const patch = /patch service ports-discovery --type=merge -p '(.*)'/.exec(stderr)?.[1] ?? assert.fail(stderr);
+    await kubernetes.call("PATCH", "core/services/ports-discovery", JSON.parse(patch));
+    await helm(...upgrade(`${exposed}=true`));
+    await expectPorts();
+    await helm("uninstall", "ports");
+  });
+
   test("with cluster access, rejects a rolling update that would lose the quorum", async () => {
     const upgrade = ["upgrade", "--install", "roll", chartDir, `${required},fullnameOverride=roll`];
     await helm(...upgrade);

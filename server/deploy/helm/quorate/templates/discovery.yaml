@@ -10,6 +10,28 @@
 {{- range until (int .Values.replicas) }}
 {{- $endpoints = append $endpoints (printf "https://%s-%d.%s:2379" $cluster . (include "quorate.domain" $)) }}
 {{- end }}
+{{- /*
+A strategic merge cannot add two ports with one number to an existing Service: it merges them. So a Service that is only inside
+the cluster has those of DNS from the start. They have no endpoints until DNS is enabled.
+*/}}
+{{- $service := lookup "v1" "Service" .Release.Namespace $name }}
+{{- $dnsPortCount := 0 }}
+{{- range dig "spec" "ports" list $service }}
+  {{- if eq (int .port) 53 }}
+    {{- $dnsPortCount = add1 $dnsPortCount }}
+  {{- end }}
+{{- end }}
+{{- $canHaveDns := or (not $service) (eq $dnsPortCount 2) }}
+{{- if and .Values.dns.enabled (not $canHaveDns) }}
+  {{- $ports := list (dict "name" "dns" "port" 53 "targetPort" "dns" "protocol" "UDP") (dict "name" "dns-tcp" "port" 53 "targetPort" "dns-tcp" "protocol" "TCP") }}
+  {{- range $service.spec.ports }}
+    {{- if ne (int .port) 53 }}
+      {{- $ports = append $ports . }}
+    {{- end }}
+  {{- end }}
+  {{- fail (printf "failed to enable DNS: an upgrade cannot add both of its ports to the Service %s; run this, and upgrade again: kubectl -n %s patch service %s --type=merge -p '%s'" $name .Release.Namespace $name (toJson (dict "spec" (dict "ports" $ports)))) }}
+{{- end }}
+{{- $reservesDns := and $canHaveDns (eq $discovery.service.type "ClusterIP") }}
 # DNS and xDS have pods of their own, which keep serving their last list while the members are down or not ready.
 apiVersion: apps/v1
 kind: Deployment
@@ -26,7 +48,8 @@ spec:
     {{- include "quorate.pod" (dict "root" . "selector" $selector "affinity" $discovery.affinity) | nindent 4 }}
       automountServiceAccountToken: false
       containers:
-        - name: discovery
+        # A strategic merge identifies ports by number, so it would merge the two of DNS. It takes a new container as it is.
+        - name: {{ ternary "dns" "discovery" .Values.dns.enabled }}
           {{- include "quorate.container" . | nindent 10 }}
           resources: {{ toJson $discovery.resources }}
           command:
@@ -146,7 +169,7 @@ spec:
   {{- include "quorate.serviceSpec" $discovery.service | nindent 2 }}
   selector: {{- $selector | nindent 4 }}
   ports:
-    {{- if .Values.dns.enabled }}
+    {{- if or .Values.dns.enabled $reservesDns }}
     - { name: dns, port: 53, targetPort: dns, protocol: UDP }
     - { name: dns-tcp, port: 53, targetPort: dns-tcp, protocol: TCP }
     {{- end }}
