@@ -14,6 +14,9 @@ import { waitFor } from "./wait.ts";
 export const joinFlagsOf = (output: string): readonly string[] =>
   /--join \S+ --token [\w.-]+/.exec(output)?.[0].split(" ") ?? assert.fail(output);
 
+/** A flag of Node.js with which `init` prints its join command and recovery key, as it does on a terminal. */
+export const asTerminal = "--import=data:text/javascript,process.stdout.isTTY=true";
+
 export class SecureCluster implements AsyncDisposable {
   readonly dir = mkdtempSync(join(tmpdir(), "quorate-secure-"));
   readonly members: TestProcess[] = [];
@@ -40,7 +43,8 @@ export class SecureCluster implements AsyncDisposable {
   async start(size: number, flags: readonly string[]): Promise<void> {
     const founder = await this.launch(0, ["init", ...flags]);
     await founder.waitForOutput("recovery key");
-    for (let index = 1; index < size; index++) await this.launch(index, [...joinFlagsOf(founder.stdout), ...flags]);
+    const joinFlags = joinFlagsOf(await this.must("token create"));
+    for (let index = 1; index < size; index++) await this.launch(index, [...joinFlags, ...flags]);
     const isComplete = async (): Promise<boolean> => {
       const { members } = JSON.parse(await this.must("member list -w json"));
       const voters = members.filter(

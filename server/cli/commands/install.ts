@@ -1,11 +1,12 @@
 // `install` and `uninstall`: a member as a systemd service.
 import { existsSync, rmSync } from "node:fs";
+import type { Client } from "../../../sdk/index.ts";
 import { shellQuote } from "../../lib/shell-quote.ts";
 import type { Command } from "../client/command.ts";
 import { flag } from "../client/command-description.ts";
 import { badArguments, CommandError, exitStatus } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";
-import { ensureRecoveryKey } from "../credentials/certificates.ts";
+import { describeRecoveryKey, ensureRecoveryKey } from "../credentials/certificates.ts";
 import { connectAsRoot, tokenCreate } from "../credentials/join-tokens.ts";
 import type { Plan } from "../install/plan.ts";
 import { droppedFlags, findUnprotected, installSteps, type Step, uninstallSteps } from "../install/steps.ts";
@@ -67,10 +68,7 @@ const install: Command = {
     }
     await apply(context, steps);
     if (starts) await awaitMember(context, plan, state);
-    const joinCommand = command === "init" ? await createJoinCommand(plan) : undefined;
-    const recovery = joinCommand === undefined ? undefined : await ensureRecoveryKey(plan.config.member.pki!.dir);
-    // The text explains why no key was created.
-    if (recovery !== undefined && recovery.key === undefined) context.warn(recovery.text);
+    const { joinCommand, recovery } = command === "init" ? await createSecrets(context, plan) : {};
     const { name, advertiseClientUrls: clientUrls, dataDir, pki } = plan.config.member;
     const result = {
       steps: describe(steps),
@@ -171,13 +169,36 @@ async function awaitMember(context: CommandContext, { config }: Plan, before: Un
   throw new CommandError(`failed to start ${what}: it has exited. Correct the cause and run the command again; ${log}`);
 }
 
-/** Returns undefined once other members have joined. The member keeps its own first token out of the journal. */
-async function createJoinCommand({ config, flags }: Plan): Promise<string | undefined> {
-  await using client = await connectAsRoot(config.member.pki!.dir);
-  if ((await client.cluster.list()).members.length > 1) return undefined;
+interface Secrets {
+  readonly joinCommand?: string;
+  readonly recovery?: Awaited<ReturnType<typeof ensureRecoveryKey>>;
+}
+
+/** Creates none once other members have joined, or if the output is not a terminal and so may be a log. */
+async function createSecrets(context: CommandContext, plan: Plan): Promise<Secrets> {
+  const { dir } = plan.config.member.pki!;
+  await using client = await connectAsRoot(dir);
+  if ((await client.cluster.list()).members.length > 1) return {};
+  if ((context.io.output as Partial<NodeJS.WriteStream>).isTTY !== true) {
+    context.warn(
+      "No join token or recovery key was printed, because stdout is not a terminal. To add a member, pass the flags " +
+        "that `sudo quorate token create` prints to `sudo quorate install` on its machine.",
+    );
+    const advice = "Backups lack the CAs until you run `sudo quorate cert create-recovery-key`.";
+    context.warn((await describeRecoveryKey(dir)) ?? advice);
+    return {};
+  }
+  const joinCommand = await createJoinCommand(client, plan);
+  const recovery = await ensureRecoveryKey(dir);
+  // The text explains why no key was created.
+  if (recovery.key === undefined) context.warn(recovery.text);
+  return { joinCommand, recovery };
+}
+
+/** The member keeps its own first token out of the journal. */
+async function createJoinCommand(client: Client, { flags }: Plan): Promise<string> {
   const request = { ttlMs: tokenTtlMs, description: "created by quorate install", token: "" };
   const { token, joinUrls } = await client.raw.call(tokenCreate, request);
-  // Any member may be the leader, which takes the backups.
   const host = new URL(joinUrls[0]!).hostname;
   const shared = [...flags]
     .filter(([name]) => /^(backup-|max-backups|console|registry-|service-prefix)/.test(name))

@@ -39,7 +39,7 @@ async function announceRecoveryKey(dir: string, clientCommand: string): Promise<
   }
 }
 
-/** Whether stdout is the journal of systemd, which would store the secrets. The variable alone may be inherited. */
+/** Whether stdout is the journal of systemd, where `install` gives the instructions. The variable alone may be inherited. */
 function isJournal(): boolean {
   const stream = process.env["JOURNAL_STREAM"];
   if (stream === undefined) return false;
@@ -47,12 +47,15 @@ function isJournal(): boolean {
   return stream === `${dev}:${ino}`;
 }
 
-/** The output of `quorate init`. It contains the token, so it goes to stdout and never to the log. */
+/** The output of `quorate init`. The token makes its reader root, so only a terminal gets it. */
 function initializedText(config: MemberConfig, token: string, program: string, client: string): string {
+  const urls = shellQuote(config.initialAdvertisePeerUrls.join());
+  const command = `${program} --join ${urls} --token ${token}${backupFlags(joinSettingsOf(config.backup, true))}`;
+  const joining = process.stdout.isTTY
+    ? `To add a member, run this on its machine within 24 hours:\n\n  ${command}`
+    : `To add a member, get its join command with:\n\n  ${client} token create`;
   return `
-Initialized the cluster, with mutual TLS and RBAC. To add a member, run this on its machine within 24 hours:
-
-  ${program} --join ${shellQuote(config.initialAdvertisePeerUrls.join())} --token ${token}${backupFlags(joinSettingsOf(config.backup, true))}
+Initialized the cluster, with mutual TLS and RBAC. ${joining}
 
 On this machine, client commands authenticate as root:
 

@@ -46,6 +46,10 @@ export function formatProblems(problems: readonly Problem[]): string {
     ({ label, found, expected, suggestion }) =>
       `\n  ${label}\n    found:     ${found}\n    expected:  ${expected}\n    try:       ${suggestion}\n`,
   );
-  const report = blocks.join("").replace(/\w*:\S*@\S*/g, redactUrl);
+  // A misplaced join token ends up here as an argument or a path.
+  const report = blocks
+    .join("")
+    .replace(/\w*:\S*@\S*/g, redactUrl)
+    .replace(/(qrt1\.\w+\.)[\w.-]+/g, "$1(hidden)");
   return `quorate: invalid configuration (${count})\n${report}\nRun 'quorate serve --help' for a list of flags.\n`;
 }

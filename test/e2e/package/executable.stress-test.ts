@@ -70,8 +70,10 @@ test("three members with TLS are restored with the recovery key, from S3 and the
   const schedule = scheduleTo(s3.url("exe"));
   const sidecars = ["--console", `--console-addr=127.0.0.1:${consolePort}`, `--registry-xds-addr=127.0.0.1:${xdsPort}`];
   const founder = await member("m1", "init", ...schedule, ...sidecars);
-  assert(founder.stdout.includes(`${executable} --join`), founder.stdout);
-  const joinFlags = /--join \S+ --token \S+/.exec(founder.stdout)![0].split(" ");
+  assert.match(founder.stdout, new RegExp(`${executable} .*token create`));
+  const joinFlags = /--join \S+ --token [\w.-]+/
+    .exec(await quorate("--pki-dir=m1.pki", "token", "create"))![0]
+    .split(" ");
   const joiners = await Promise.all(["m2", "m3"].map((name) => member(name, ...joinFlags, ...schedule)));
   const asRoot = (...args: string[]) => quorate("--pki-dir=m1.pki", ...args);
   const key = `--recovery-key=${JSON.parse(await asRoot("cert", "create-recovery-key")).recoveryKey}`;

@@ -192,7 +192,10 @@ export class Cluster implements AsyncDisposable {
       founder.role = shape.kind === "init" ? ["init"] : [];
       await founder.start().waitForOutput(shape.kind === "init" ? "recovery key" : readyText, timeoutMs);
       for (const machine of others) {
-        machine.role = shape.kind === "init" ? joinFlagsOf(founder.output) : ["--join", founder.urls.peerUrl];
+        machine.role =
+          shape.kind === "init"
+            ? joinFlagsOf(await this.must("quorate token create", [founder]))
+            : ["--join", founder.urls.peerUrl];
         machine.start();
       }
     }

@@ -14,6 +14,7 @@ import { quorateProgram } from "../../support/paths.ts";
 import { launchNode, type TestProcess } from "../../support/process.ts";
 import { longOnly } from "../../support/requirements.ts";
 import { startSeaweedFs } from "../../support/seaweedfs.ts";
+import { joinFlagsOf } from "../../support/secure-cluster.ts";
 import { readyText } from "../../support/server-under-test.ts";
 import { waitFor } from "../../support/wait.ts";
 import { runDrill, type Site } from "./drill.ts";
@@ -60,10 +61,10 @@ test("services survive the loss of all three members and a restore from S3", lon
   };
   /** Resolves with the output of `init`. */
   const startCluster = async (): Promise<string> => {
-    const joinCommand = /--join \S+ --token \S+/;
     const founder = start(first, ["init"]);
-    await founder.waitForOutput(joinCommand, timeoutMs);
-    const joiners = machines.slice(1).map((machine) => start(machine, joinCommand.exec(founder.stdout)![0].split(" ")));
+    await founder.waitForOutput("recovery key", timeoutMs);
+    const joinFlags = joinFlagsOf(await mustRunCli("token", "create", `--pki-dir=${pkiDir}`));
+    const joiners = machines.slice(1).map((machine) => start(machine, [...joinFlags]));
     await Promise.all(joiners.map((joiner) => joiner.waitForOutput(readyText, timeoutMs)));
     return founder.stdout;
   };

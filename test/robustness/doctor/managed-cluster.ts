@@ -3,11 +3,8 @@ import assert from "node:assert/strict";
 import { rmSync } from "node:fs";
 import { join } from "node:path";
 import { runInProcess } from "../../e2e/cli/run-program.ts";
-import { joinFlagsOf, SecureCluster } from "../../support/secure-cluster.ts";
+import { asTerminal, joinFlagsOf, SecureCluster } from "../../support/secure-cluster.ts";
 import { diagnose, runAdvice } from "./doctor-cluster.ts";
-
-/** `init` creates the recovery key only on a terminal. */
-const asTerminal = "--import=data:text/javascript,process.stdout.isTTY=true";
 
 export async function testManagedCluster(): Promise<void> {
   await using cluster = new SecureCluster([asTerminal]);

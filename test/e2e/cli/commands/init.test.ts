@@ -10,6 +10,7 @@ import { isLongRun } from "../../../support/iterations.ts";
 import { hasNamespaces, VirtualNetwork } from "../../../support/network-namespaces.ts";
 import { quorateProgram } from "../../../support/paths.ts";
 import type { TestProcess } from "../../../support/process.ts";
+import { asTerminal } from "../../../support/secure-cluster.ts";
 import { waitFor } from "../../../support/wait.ts";
 import { cleanEnvironment, longTimeouts } from "../run-program.ts";
 
@@ -27,7 +28,11 @@ test("three commands in network namespaces give three members with mutual TLS an
     const cwd = join(dir, `${number}`);
     mkdirSync(cwd);
     const env = { ...cleanEnvironment(), ...longTimeouts, HOME: cwd, XDG_CONFIG_HOME: "", XDG_STATE_HOME: "" };
-    const start = (...args: string[]) => machine.launch(process.execPath, [quorateProgram, ...args], { cwd, env });
+    const start = (...args: string[]) =>
+      machine.launch(process.execPath, [...(args[0] === "init" ? [asTerminal] : []), quorateProgram, ...args], {
+        cwd,
+        env,
+      });
     const outputOf = async (status: number, ...args: string[]): Promise<string> => {
       const child = start(...args);
       assert.equal((await child.closed)[0], status, child.output);

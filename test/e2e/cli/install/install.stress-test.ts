@@ -88,7 +88,10 @@ describe("quorate install", { skip }, () => {
     assert.equal(status, 0, stderr);
     for (const listener of ["Console", "DNS server", "xDS server"])
       assert(stderr.includes(`${listener} listening on`), stderr);
-    const result = JSON.parse(stdout);
+    assert.doesNotMatch(stdout + stderr, /qr[tk]1\./);
+    assert.match(stderr, /sudo quorate token create[\s\S]*create-recovery-key/);
+    const terminal = await a.must(`script -qec "quorate install ${initFlags} -w json 2>/dev/null" /dev/null`);
+    const result = JSON.parse(terminal);
     assert.match(result.joinCommand, / --service-prefix=services\//);
     [join, recoveryKey] = [result.joinCommand.replace(/^sudo /, ""), result.recoveryKey];
     const wrong = await c.run(join.replace(/(--token qrt1\.)\w+/, "$1000000000000"));

@@ -9,6 +9,7 @@ import { isLongRun } from "../../../support/iterations.ts";
 import { hasNamespaces, type Machine, VirtualNetwork } from "../../../support/network-namespaces.ts";
 import { quorateProgram } from "../../../support/paths.ts";
 import { run, type TestProcess } from "../../../support/process.ts";
+import { asTerminal, joinFlagsOf } from "../../../support/secure-cluster.ts";
 import { tempDir } from "../../../support/temp-dir.ts";
 import { sleep, waitFor } from "../../../support/wait.ts";
 import { cleanEnvironment, longTimeouts } from "../run-program.ts";
@@ -85,7 +86,7 @@ const plaintextFlags = [
 /** Starts the first member, and returns the arguments with which others join it. */
 async function found(host: Host, isManaged: boolean): Promise<string[]> {
   await host.start(isManaged ? ["init"] : plaintextFlags).waitForOutput(isManaged ? "recovery key" : ready);
-  if (isManaged) return /--join \S+ --token \S+/.exec(host.member.stdout)![0].split(" ");
+  if (isManaged) return [...joinFlagsOf(await host.must("token", "create"))];
   return [...plaintextFlags, `--join=http://${host.address}:2380`];
 }
 
@@ -256,11 +257,11 @@ describe("IPv6", { skip: skip || (!(await hasIpv6AndMounts()) && "requires IPv6 
     const start = async (number: number, ...args: string[]): Promise<TestProcess> => {
       const setup = `ip address add fd00::${number}/64 dev eth0 nodad; mount --bind hosts /etc/hosts`;
       const machine = await network.createMachine(number);
-      return launchAfter(machine, dir, setup, quorateProgram, ...args, `--data-dir=${number}`);
+      return launchAfter(machine, dir, setup, asTerminal, quorateProgram, ...args, `--data-dir=${number}`);
     };
     const first = await start(1, "init", "--advertise-host=m1");
     await first.waitForOutput("recovery key");
-    const second = await start(2, .../--join \S+ --token \S+/.exec(first.stdout)![0].split(" "));
+    const second = await start(2, ...joinFlagsOf(first.stdout));
     await second.waitForOutput(ready);
   });
 
