@@ -295,5 +295,5 @@ export const messagesZh = {
   "rotation.reconnect":
     "客户端 {client} 当前连接所用的文件依赖旧 CA，而其用户已有更新的文件。请确认它已换用新文件，否则它将无法再次连接。重启该客户端即可消除此警告。",
   "rotation.lockedOut":
-    "客户端 {client} 的文件依赖已被替换的 CA，因此无法再次连接。请为它换发文件；若已不再使用，请吊销其证书。",
+    "客户端 {client} 的某个证书依赖已被替换的 CA，仍在使用这些文件的进程无法再次连接。请为它换发文件；若该证书已不再使用，请将其吊销。恢复快照后，集群不知道快照之后签发的文件。",
 } as const satisfies { readonly [code in Code]: string };

@@ -333,7 +333,7 @@ export const texts = {
   "rotation.reconnect":
     "The client {client} is connected with files that depend on the old CA, and its user has newer ones. Check that it has those, or it will be locked out. Restarting it clears this warning.",
   "rotation.lockedOut":
-    "The files of the client {client} depend on a CA that was replaced, so it cannot connect again. Give it new ones, or revoke its certificate if it is no longer used.",
+    "A certificate of the client {client} depends on a CA that was replaced, so a process that still has those files cannot connect again. Give it new ones, or revoke the certificate if it is no longer used. After a restore, the cluster does not know the files that were issued since the snapshot.",
 } as const;
 
 export type Code = keyof typeof texts;
