@@ -707,7 +707,14 @@ function createClientApi(
     clusterId: identity.clusterId,
     appliedIndex: () => replica.machine.appliedIndex,
     routes: createHttpRoutes({ replica, metrics, isStarting, apiVersion: config.apiVersion }),
-    mounts: { debug: createDebugHandler({ variables: () => debugVariables(replica), profiles, logLevel }) },
+    mounts: {
+      debug: createDebugHandler({
+        variables: () => debugVariables(replica),
+        profiles,
+        logLevel,
+        access: services.access,
+      }),
+    },
     isStarting,
   });
   const metricsHttp = guardMemberHttp(

@@ -12,6 +12,8 @@ import {
   plainText,
   readBody,
 } from "../../transport/http/http-handler.ts";
+import type { Access } from "../auth/access.ts";
+import { wireStatusOf } from "../grpc/errors.ts";
 import type { Profiles } from "./profiles.ts";
 
 export interface DebugHandlerOptions {
@@ -19,16 +21,17 @@ export interface DebugHandlerOptions {
   readonly variables: () => { readonly [name: string]: unknown };
   readonly profiles: Profiles | undefined;
   readonly logLevel: MutableLogLevel;
+  readonly access: Access;
 }
 
 const maxBodyBytes = 1024;
 const maxProfileSeconds = 300;
 
-export function createDebugHandler({ variables, profiles, logLevel }: DebugHandlerOptions): HttpHandler {
+export function createDebugHandler({ variables, profiles, logLevel, access }: DebugHandlerOptions): HttpHandler {
   return async (request) => {
     const body = await readBody(request, maxBodyBytes);
     const { pathname, searchParams } = new URL(request.target, "http://member");
-    if (pathname === "/debug/log-level") return handleLogLevel(request, body, logLevel);
+    if (pathname === "/debug/log-level") return handleLogLevel(request, body, logLevel, access);
     const isProfile = profiles !== undefined && /^\/debug\/pprof(\/|$)/.test(pathname);
     if (pathname !== "/debug/vars" && !isProfile) return pageNotFound;
     if (request.method !== "GET") return plainText(405, "Method Not Allowed\n", { allow: "GET" });
@@ -53,19 +56,37 @@ export function createDebugHandler({ variables, profiles, logLevel }: DebugHandl
 }
 
 /** GET returns the log level and PUT sets it. The body is `{"level":"debug"}`, as in zap's AtomicLevel handler. */
-function handleLogLevel(request: HttpRequest, body: Buffer, dial: MutableLogLevel): HttpResponse {
+async function handleLogLevel(
+  request: HttpRequest,
+  body: Buffer,
+  dial: MutableLogLevel,
+  access: Access,
+): Promise<HttpResponse> {
   if (request.method === "GET") return json({ level: dial.level });
   if (request.method !== "PUT") return plainText(405, "Method Not Allowed\n", { allow: "GET, PUT" });
   // Also reject requests with an Origin header, since any web page in a local browser can reach localhost.
   if (!isLocalPeer(request.connection.peer) || request.headers.has("origin")) {
     return plainText(403, "the log level can only be changed from localhost\n");
   }
+  // Any local process has a loopback address, and so do the clients of a local proxy. They could silence the log.
+  if (!access.isAuthDisabled && !(await isRoot(request, access)))
+    return plainText(403, "changing the log level requires the token or certificate of a user with the root role\n");
   const { level } = parseFields(body.toString("utf8"));
   if (typeof level === "string" && dial.set(level)) return json({ level: dial.level });
   return plainText(
     400,
     'invalid request body: expected {"level":"debug"} with one of debug, info, warn, error or fatal\n',
   );
+}
+
+async function isRoot({ headers, connection }: HttpRequest, access: Access): Promise<boolean> {
+  try {
+    (await access.callerOf({ metadata: headers, connection })).check("root");
+    return true;
+  } catch (error) {
+    if (wireStatusOf(error) === undefined) throw error;
+    return false;
+  }
 }
 
 /** Matches loopback addresses and Unix sockets, whose peer is `unknown`. */

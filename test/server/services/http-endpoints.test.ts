@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { gunzipSync } from "node:zlib";
 import { redactedArguments } from "../../../server/services/debug/debug-handler.ts";
+import { LocalCluster } from "../../support/local-cluster.ts";
 import { startLocalMember } from "../../support/local-member.ts";
 import { tempDir } from "../../support/temp-dir.ts";
 
@@ -95,4 +96,26 @@ test("the reported command line has no passwords", () => {
   ];
   const shown = ["quorate", "--name=a", "--discovery-password=...", "--discovery-user", "...", "--data-dir=d"];
   assert.deepEqual(redactedArguments(args), shown);
+});
+
+test("with auth enabled, only root can change the log level", async () => {
+  await using cluster = await LocalCluster.start(1);
+  await using root = await cluster.connectAsRoot();
+  await root.auth.users.add("shop", "secret");
+  const [url] = cluster.endpoints;
+  const tokenOf = async (name: string): Promise<string> => {
+    const body = JSON.stringify({ name, password: "secret" });
+    return JSON.parse(await (await fetch(`${url}/v3/auth/authenticate`, { method: "POST", body })).text()).token;
+  };
+  for (const [token, status, level] of [
+    [undefined, 403, "info"],
+    ["wrong.1", 403, "info"],
+    [await tokenOf("shop"), 403, "info"],
+    [await tokenOf("root"), 200, "fatal"],
+  ] as const) {
+    const headers = token === undefined ? {} : { authorization: token };
+    const answer = await fetch(`${url}/debug/log-level`, { method: "PUT", body: '{"level":"fatal"}', headers });
+    assert.equal(answer.status, status, await answer.text());
+    assert.deepEqual(await (await fetch(`${url}/debug/log-level`)).json(), { level });
+  }
 });
