@@ -137,6 +137,24 @@ describe("a full disk", DataVolume.requiresMount(), () => {
     for (let count = 0; count < 4; count++) await both.kv.put("k", "through any member");
   });
 
+  test("the others keep writing while a member with a full disk is paused and resumes", async () => {
+    await using cluster = await Cluster.start({ size: 3, hasNetwork: false, smallDisk });
+    const member = await prepare(cluster);
+    await using other = await connectTo(cluster.member("m2"));
+    member.volume.fill(0);
+    await untilReplaced(member, other);
+    const writeFor = async (durationMs: number): Promise<void> => {
+      for (const endMs = performance.now() + durationMs; performance.now() < endMs; ) await other.kv.put("k", "v");
+    };
+    // The member's probes are due every second, so they are unanswered at the end of some of these pauses.
+    for (const durationMs of [2000, 2100, 6000]) {
+      await member.process.freeze();
+      await writeFor(durationMs).finally(() => member.process.thaw());
+      await writeFor(2500);
+    }
+    assert.match(await get(member, "/health"), /^503 .*ALARM NOSPACE/);
+  });
+
   test("a member that filled its own disk raises the alarm, and recovers by delete, compact and defrag", async () => {
     await using cluster = await Cluster.start({ size: 1, smallDisk });
     const member = await prepare(cluster);

@@ -72,6 +72,7 @@ class CompactionChecker {
     const { mvcc } = this.#bench.machine;
     if (kind < 300) this.#apply(this.#write());
     else if (kind < 380) this.#compact(this.#random.below(25) === 0);
+    else if (kind < 390) this.#changeUnwatched();
     else if (kind < 500) mvcc.sweep(1 + this.#random.below(8));
     else if (kind < 750) this.#begin();
     else if (kind < 850) this.#bench.hub.catchUp();
@@ -97,6 +98,13 @@ class CompactionChecker {
       this.#random.below(3) > 0 ? putOf(key) : remove({ kind: "key", key }),
     );
     return { kind: "txn", compares: [], success: success.slice(this.#random.below(2)), failure: [] };
+  }
+
+  /** No check runs meanwhile, so only physical compaction sees these deletes. */
+  #changeUnwatched(): void {
+    for (let count = 0; count < 20; count++) this.#apply(this.#write());
+    this.#compact(false);
+    while (!this.#bench.machine.mvcc.sweep(8));
   }
 
   /** A client's compaction may be rejected, because an automatic one has preempted it. */
@@ -182,7 +190,8 @@ class CompactionChecker {
     const { backend, machine } = this.#bench;
     const rows = summaryKeys.map((key) => backend.get("meta", key)).map((row) => row && Buffer.from(row));
     for (let count = this.#random.below(10); count > 0; count--) this.#apply(this.#write());
-    if (this.#random.below(2) === 0) this.#compact(false);
+    if (this.#random.below(2) === 0) this.#changeUnwatched();
+    else if (this.#random.below(2) === 0) this.#compact(false);
     machine.mvcc.sweep(1 + this.#random.below(20));
     await backend.flush(() => {
       machine.recordPosition();
