@@ -1,9 +1,11 @@
 // Converts a node:http response to a `Response`, and derives the next request from a redirect, as the Fetch Standard
 // specifies.
 import type { IncomingMessage } from "node:http";
-import { pipeline, type Readable, type Transform } from "node:stream";
+import { pipeline, type Readable, Transform } from "node:stream";
 import type { ReadableByteStreamController } from "node:stream/web";
 import zlib from "node:zlib";
+import { reasonOf } from "../../errors.ts";
+import { destinationOf, type Target } from "./destination.ts";
 import { FetchError } from "./fetch-error.ts";
 import { StreamedBody } from "./request-body.ts";
 import type { OutgoingRequest } from "./transport.ts";
@@ -16,33 +18,61 @@ const maxContentEncodings = 5;
 
 /** Tolerates a missing trailer or an empty body, as the global fetch does. */
 const createUnzip = (): Transform => zlib.createUnzip({ finishFlush: zlib.constants.Z_SYNC_FLUSH });
-const decoders = new Map<string, () => Transform>([
-  ["gzip", createUnzip],
-  ["x-gzip", createUnzip],
-  ["deflate", createUnzip],
-  ["br", () => zlib.createBrotliDecompress({ finishFlush: zlib.constants.BROTLI_OPERATION_FLUSH })],
+const createUnbrotli = (): Transform =>
+  zlib.createBrotliDecompress({ finishFlush: zlib.constants.BROTLI_OPERATION_FLUSH });
+
+/** Some servers send `deflate` without the zlib wrapper. Such a body gets the wrapper's header, and needs no trailer. */
+function addZlibHeader(): Transform {
+  let isFirst = true;
+  return new Transform({
+    transform(chunk: Buffer, _, done) {
+      const isRaw = isFirst && chunk.length > 0 && (chunk[0]! & 0x0f) !== 8 && chunk[0] !== 0x1f;
+      isFirst &&= chunk.length === 0;
+      done(null, isRaw ? Buffer.concat([Buffer.of(0x78, 0x9c), chunk]) : chunk);
+    },
+  });
+}
+
+const decoders = new Map<string, readonly (() => Transform)[]>([
+  ["gzip", [createUnzip]],
+  ["x-gzip", [createUnzip]],
+  ["deflate", [addZlibHeader, createUnzip]],
+  ["br", [createUnbrotli]],
 ]);
+// Since Node.js 22.15.
+const { createZstdDecompress } = zlib as { createZstdDecompress?: () => Transform };
+if (createZstdDecompress !== undefined) decoders.set("zstd", [() => createZstdDecompress()]);
 
 export function toResponse(message: IncomingMessage, request: OutgoingRequest, isRedirected: boolean): Response {
   const { statusCode: status = 0, statusMessage: statusText = "", rawHeaders } = message;
   try {
     const hasBody = request.method !== "HEAD" && !nullBodyStatuses.includes(status);
     if (!hasBody) message.resume();
-    const response = new Response(hasBody ? toWebStream(message, request) : null, { status, statusText });
+    const response = new Response(hasBody ? toWebStream(message, request) : null, {
+      status: status > 599 ? 599 : status,
+      statusText,
+    });
     const { headers } = response;
     for (let index = 0; index < rawHeaders.length; index += 2)
       headers.append(rawHeaders[index]!, rawHeaders[index + 1]!);
-    return located(response, request.url.origin + request.url.pathname + request.url.search, isRedirected);
+    return located(response, request.url.origin + request.url.pathname + request.url.search, isRedirected, status);
   } catch (error) {
     message.destroy();
-    throw new FetchError("CONNECTION_FAILED", request.url, `invalid response with status ${status}`, true, error);
+    throw new FetchError(
+      "CONNECTION_FAILED",
+      request.url,
+      `invalid response with status ${status}: ${reasonOf(error)}`,
+      true,
+      error,
+    );
   }
 }
 
 /** Sets the properties that the constructor of `Response` cannot. */
-export function located(response: Response, url: string, redirected: boolean): Response {
-  const clone = (): Response => located(Response.prototype.clone.call(response), url, redirected);
+export function located(response: Response, url: string, redirected: boolean, status = response.status): Response {
+  const clone = (): Response => located(Response.prototype.clone.call(response), url, redirected, status);
   return Object.defineProperties(response, {
+    status: { value: status },
     type: { value: "basic" },
     url: { value: url },
     redirected: { value: redirected },
@@ -60,9 +90,10 @@ export function discard(message: IncomingMessage): void {
 function decoded(message: IncomingMessage): Readable {
   const names = message.headers["content-encoding"]?.toLowerCase().split(",") ?? [];
   const steps = names.reverse().map((name) => decoders.get(name.trim()));
-  if (steps.length > maxContentEncodings || steps.includes(undefined)) return message;
+  if (steps.length > maxContentEncodings) throw new TypeError(`it has more than ${maxContentEncodings} encodings`);
+  if (steps.includes(undefined)) return message;
   // An error destroys the last stream, whose reader reports it.
-  return steps.reduce<Readable>((source, create) => pipeline(source, create!(), () => undefined), message);
+  return steps.flat().reduce<Readable>((source, create) => pipeline(source, create!(), () => undefined), message);
 }
 
 /** Closes the connection of a body that has been garbage collected before its end. */
@@ -122,18 +153,41 @@ export const isRedirect = ({ statusCode = 0, headers }: IncomingMessage): boolea
 const bodyHeaders = ["content-encoding", "content-language", "content-length", "content-location", "content-type"];
 const credentialHeaders = ["authorization", "cookie", "proxy-authorization"];
 
-/** Returns the request that follows a redirect. `isStatic`: whether the source of its body can be read again. */
-export function redirected(request: OutgoingRequest, message: IncomingMessage, isStatic: boolean): OutgoingRequest {
+/**
+ * Returns `location` by service name if it names the instance that `from` was sent to. A server builds a redirect from
+ * the port that it listens on, and from `Host` or its own address.
+ */
+export function byServiceName(location: URL, from: URL, instance: Target, portName: string | undefined): URL {
+  const scheme = location.protocol.slice(0, -1);
+  const to = destinationOf(instance, portName ?? scheme);
+  if ("path" in to) return location;
+  const defaultPort = scheme === "https" ? 443 : 80;
+  const isOwnHost = [from.hostname, to.host.toLowerCase(), `[${to.host.toLowerCase()}]`].includes(location.hostname);
+  if (!isOwnHost || Number(location.port || defaultPort) !== (to.port ?? defaultPort)) return location;
+  return Object.assign(new URL(location), { hostname: from.hostname, port: "" });
+}
+
+/**
+ * Returns the request that follows a redirect. `isStatic`: whether the source of its body can be read again. `translate`
+ * returns the URL to call for a location.
+ */
+export function redirected(
+  request: OutgoingRequest,
+  message: IncomingMessage,
+  isStatic: boolean,
+  translate: (location: URL) => URL,
+): OutgoingRequest {
   const { statusCode, headers } = message;
   const reject = (reason: string): never => {
     throw new FetchError("REDIRECT_FAILED", request.url, reason, true);
   };
   // Node.js decodes headers as Latin-1, but servers send unescaped locations in UTF-8.
   const location = Buffer.from(headers.location!, "latin1").toString();
-  const url = URL.canParse(location, request.url.href) ? new URL(location, request.url) : reject("invalid Location");
-  if (!/^https?:$/.test(url.protocol) || url.username + url.password !== "") {
+  const given = URL.canParse(location, request.url.href) ? new URL(location, request.url) : reject("invalid Location");
+  if (!/^https?:$/.test(given.protocol) || given.username + given.password !== "") {
     reject("the redirect leads to a URL that is not HTTP or has credentials");
   }
+  const url = translate(given);
   const { method } = request;
   const isGet = statusCode === 303 ? method !== "GET" && method !== "HEAD" : statusCode! <= 302 && method === "POST";
   if (!isGet && !isStatic && request.body instanceof StreamedBody)

@@ -8,7 +8,7 @@ import { test } from "node:test";
 import { isDeepStrictEqual } from "node:util";
 import { setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
-import { brotliCompressSync, deflateSync, gzipSync } from "node:zlib";
+import { brotliCompressSync, deflateRawSync, deflateSync, gzipSync } from "node:zlib";
 import { Registry } from "../../../../recipes/index.ts";
 import { sleep, waitFor } from "../../../support/wait.ts";
 import { eachTarget } from "../../support.ts";
@@ -42,6 +42,10 @@ const finite: Table<(response: ServerResponse) => unknown> = {
   badGateway: (response) => response.writeHead(502, "Custom").end(large),
   gzip: encoded("gzip", zipped),
   deflate: encoded("deflate", deflateSync("deflate")),
+  rawDeflate: encoded("deflate", deflateRawSync(large)),
+  emptyDeflate: encoded("deflate", Buffer.alloc(0)),
+  twoEncodings: encoded("deflate, GZIP", gzipSync(deflateRawSync("both"))),
+  unusualStatus: (response) => response.writeHead(999, "Denied").end("denied"),
   brotli: encoded("br", brotliCompressSync("brotli")),
   unknownEncoding: encoded("other", large),
   reset: (response) => response.destroy(),
@@ -116,6 +120,13 @@ eachTarget(
         const [type, boundary = "no boundary"] = headers["content-type"]?.split(/ ?boundary=/) ?? [];
         if (name === "echo") response.end(`${method} ${type} ${digest(body.replaceAll(boundary, ""))}`);
         else if (/^\d+$/.test(name)) response.writeHead(Number(name), { location: "/echo" }).end("moved");
+        else if (name === "headers")
+          response.end(`${headers.authorization} ${headers["cache-control"]} ${headers.pragma}`);
+        else if (name.startsWith("to-")) {
+          const { localAddress, localPort } = request.socket;
+          const host = name === "to-name" ? headers.host!.split(":")[0] : localAddress;
+          response.writeHead(301, { location: `http://${host}:${localPort}/headers` }).end();
+        } else if (name === "elsewhere") response.writeHead(301, { location: "http://billing:1/" }).end();
         else if (name !== "silent") (finite[name] ?? endless[name]!)(response);
       };
       const [registry, namePrefix] = [new Registry(await world.connect()), world.prefix()];
@@ -186,6 +197,25 @@ eachTarget(
         ),
       );
       await context.compare(cases.filter((each) => !isLenient(each)));
+    });
+
+    test("a redirect to the instance's own port has the same result, with each cache mode", async () => {
+      using context = await setUp();
+      await context.compare(
+        ["to-name", "to-address"].flatMap((path) =>
+          ["default", "no-cache", "no-store", "reload"].map(
+            (cache): Case => [
+              `${path} ${cache}`,
+              async (side) => {
+                const init = { headers: { authorization: "secret" }, cache } as RequestInit;
+                const response = await side.fetch(`${side.origin}/${path}`, init);
+                return [describeResponse(response, side), await response.text()];
+              },
+            ],
+          ),
+        ),
+      );
+      await assert.rejects(context.byName.fetch("http://billing/elsewhere"), { code: "HOST_NOT_ALLOWED" });
     });
 
     test("each kind of abort has the same result at each stage, and closes the socket", async () => {

@@ -187,7 +187,7 @@ eachTarget((world) => {
     assert.equal((await echoOf(fetch(to("/same"), { headers }))).headers["authorization"], "secret");
     const other = (await echoOf(fetch(to("http://other/"), { headers }))).headers;
     assert.deepEqual([other["host"], other["authorization"]], ["other", undefined]);
-    assert.equal(await failureOf(fetch(to(`http://${server.address}/`))), "HOST_NOT_ALLOWED unknown");
+    assert.equal(await failureOf(fetch(to(`http://${deadAddress()}/`))), "HOST_NOT_ALLOWED unknown");
     await using open = registry.createFetch({ namePrefix: prefix, externalHosts: ({ port }) => port !== "" });
     const external = await echoOf(open(to(`http://${server.address}/`), { ...post, headers }));
     assert.deepEqual([external.body, external.headers["authorization"]], ["payment", undefined]);
