@@ -4,6 +4,7 @@ export { parsePath, pathText } from "./config/config-path.ts";
 export { alwaysRequired, withoutSurvivor } from "./config/config-sources.ts";
 export { decodeText, parseConfigDocument, parseSetting } from "./config/config-value.ts";
 export { loadConfigWithBackoff } from "./config/load-config.ts";
+export { describeExpansionExcess, describeYamlExcess, maxDocumentDepth, maxYamlBytes } from "./config/yaml-limits.ts";
 export type { RequestDiagnostics } from "./diagnostics.ts";
 export { ProbeAllowList } from "./experimental/persistent/allow-list.ts";
 export { findQuotedPath } from "./experimental/releases/release-edits.ts";

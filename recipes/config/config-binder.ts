@@ -3,7 +3,14 @@ import type { Clock } from "../../sdk/internal/clock.ts";
 import { yieldIfBusy } from "../../sdk/internal/time-slice.ts";
 import { type ConfigSourceState, type SourceProblem, treeOf } from "./config-sources.ts";
 import { type ConfigTree, isReserved, isTree, mergeTrees, type Path, pathId, valueAt } from "./config-tree.ts";
-import { isInexactInteger, parseDocument, readingsOf, type SourceTexts, yamlMapping } from "./config-value.ts";
+import {
+  isExcessive,
+  isInexactInteger,
+  parseDocument,
+  readingsOf,
+  type SourceTexts,
+  yamlMapping,
+} from "./config-value.ts";
 import { type Variable, variableName } from "./config-variables.ts";
 import type { SchemaNode } from "./schema-node.ts";
 
@@ -141,7 +148,9 @@ export class ConfigBinder {
     const value = texts === undefined ? parsed : await this.#read(parsed, texts[pathId(path)], node, layer);
     if (value === yamlMapping) {
       // Malformed YAML stays text, which the schema then rejects.
-      const document = await parseDocument(parsed as string).catch(() => undefined);
+      const document = await parseDocument(parsed as string).catch((error: Error) => {
+        if (isExcessive(error)) this.#bound[layer]!.problems.push({ path: node.path, message: error.message });
+      });
       return document ? this.#bindValue(document.tree, node, layer, document.texts, []) : parsed;
     }
     if ((!isTree(value) && !Array.isArray(value)) || node.path.length >= maxDepth) return value;

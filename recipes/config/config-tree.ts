@@ -90,6 +90,11 @@ export function withValueAt<T>(value: T, [name, ...rest]: Path, inner: unknown):
   return { ...(isTree(value) ? value : {}), [name]: child } as T;
 }
 
+/** Returns whether plain objects and arrays are nested more than `maxDepth` levels deep, as they are in a cycle. */
+export const exceedsDepth = (value: unknown, maxDepth: number): boolean =>
+  (isTree(value) || Array.isArray(value)) &&
+  (maxDepth <= 0 || Object.values(value).some((inner) => exceedsDepth(inner, maxDepth - 1)));
+
 /** Returns the paths of the outermost values below `value` that satisfy `isMatch`. */
 export function findPaths(value: unknown, isMatch: (value: unknown, path: Path) => boolean, at: Path = []): Path[] {
   if (at.length > 0 && isMatch(value, at)) return [at];

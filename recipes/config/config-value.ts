@@ -1,5 +1,6 @@
 // Lossless parsing of configuration values: a string is converted only if no information is lost.
 import { isUtf8 } from "node:buffer";
+import { isTooDeep } from "../../sdk/internal/json-fields.ts";
 import { reasonOf } from "../errors.ts";
 import { ConfigError } from "./config-error.ts";
 import { type ConfigTree, findPaths, isTree, type Path, pathId, pathText, valueAt } from "./config-tree.ts";
@@ -11,6 +12,7 @@ import {
   describeYamlMistake,
   lineAt,
 } from "./document-errors.ts";
+import { depthProblem, describeExpansionExcess, describeYamlExcess, maxDocumentDepth } from "./yaml-limits.ts";
 
 /**
  * The other reading of values that were parsed from text, by `pathId`. Text does not say whether `483920` is a number
@@ -134,10 +136,18 @@ const isJsonLike = (text: string): boolean =>
 const invalidDocument = (reason: string): ConfigError =>
   ConfigError.of([{ path: "", message: `expected a JSON object or a YAML mapping: ${reason}` }]);
 
+const excessPrefix = "the document exceeds a limit: ";
+const excessiveDocument = (reason: string): ConfigError =>
+  ConfigError.of([{ path: "", message: excessPrefix + reason }]);
+
+/** Whether a document was rejected because of a limit, and may well be valid otherwise. */
+export const isExcessive = (error: unknown): boolean => reasonOf(error).startsWith(excessPrefix);
+
 /** How the JSON serializers of other languages print floats: `1.0`, `1e-07` and `1.0E10`. */
 const serializedFloat = /^-?(\d{1,15}\.0|\d(\.\d{1,16})?(e[+-]|E[+-]?)\d+)$/;
 
 function readJson(text: string): Readings {
+  if (isTooDeep(text, maxDocumentDepth)) throw excessiveDocument(depthProblem);
   const typed = parseValue(text);
   if (!isTree(typed)) throw invalidDocument(describeJsonError(text));
   const isChanged = (token: string): boolean =>
@@ -147,16 +157,29 @@ function readJson(text: string): Readings {
 
 async function readYaml(text: string): Promise<Readings> {
   const yaml = await import("yaml");
-  const document = yaml.parseDocument(text, { merge: true, stringKeys: true, logLevel: "error" });
+  const excess = describeYamlExcess(yaml, text);
+  if (excess !== undefined) throw excessiveDocument(excess);
+  // These two take quadratic time. Duplicate keys are found below.
+  const linear = { uniqueKeys: false, prettyErrors: false };
+  const document = yaml.parseDocument(text, { merge: true, stringKeys: true, logLevel: "error", ...linear });
   // The parser's messages quote the text, which may contain secrets. An unknown tag is only a warning to the parser.
   const [error] = [...document.errors, ...document.warnings];
   if (error !== undefined)
     throw invalidDocument(describeEnvFile(text) ?? describeYamlError(text, error.pos[0], error.code));
+  const expansion = describeExpansionExcess(yaml, document.contents);
+  if (expansion !== undefined) throw excessiveDocument(expansion);
   let mistake: string | undefined;
   const isInBraces = yaml.isMap(document.contents) && document.contents.flow === true;
   yaml.visit(document, {
     Scalar(_, node) {
       mistake ??= describeYamlMistake(text, node, isInBraces);
+    },
+    Map(_, { items }) {
+      const names = new Set<unknown>();
+      for (const key of items.map((item) => item.key).filter(yaml.isScalar)) {
+        if (names.has(key.value)) throw invalidDocument(describeYamlError(text, key.range?.[0] ?? 0, "DUPLICATE_KEY"));
+        names.add(key.value);
+      }
     },
   });
   // Editing the nodes, instead of the result, also covers aliases and merged mappings.
@@ -171,16 +194,15 @@ async function readYaml(text: string): Promise<Readings> {
   };
   try {
     const typed = withTexts((source) => /^[+-]?\d+$/.test(source) && isOutOfRange(source.replace("+", "")));
-    // An alias can refer to its own ancestor.
-    JSON.stringify(typed);
     return { typed, literal: withTexts(() => true), mistake };
   } catch (cause) {
-    if (!/alias|circular/i.test(reasonOf(cause)))
-      throw invalidDocument("a merge key (<<) or a tag has an invalid value");
+    if (!/alias/i.test(reasonOf(cause))) throw invalidDocument("a merge key (<<) or a tag has an invalid value");
     let line = "";
+    const anchors = new Set<string | undefined>();
     yaml.visit(document, {
+      Value: (_, node) => void anchors.add(node.anchor),
       Alias(_, node) {
-        if (node.resolve(document) !== undefined) return undefined;
+        if (anchors.has(node.source)) return undefined;
         line = `line ${lineAt(text, node.range?.[0] ?? 0)}: `;
         return yaml.visit.BREAK;
       },

@@ -3,6 +3,7 @@
 
 import { readFileIfExists, replaceFile } from "../../sdk/internal/atomic-file.ts";
 import { systemClock } from "../../sdk/internal/clock.ts";
+import { checkJsonDepth } from "../../sdk/internal/json-fields.ts";
 import type { ConfigSourceState, LiveConfigSource } from "./config-sources.ts";
 import { type ConfigTree, isTree } from "./config-tree.ts";
 import { parseValue, type SourceTexts } from "./config-value.ts";
@@ -39,6 +40,7 @@ export async function loadLastGood(path: string): Promise<SavedConfig | undefine
   const text = await readFileIfExists(path);
   if (text === undefined) return undefined;
   // Not `JSON.parse`, whose errors quote the text.
+  checkJsonDepth(text);
   const stored = parseValue(text);
   if (!isTree(stored) || stored["version"] !== formatVersion || !Array.isArray(stored["sources"])) {
     throw new TypeError(`invalid file ${path}: expected a saved configuration in format version ${formatVersion}`);

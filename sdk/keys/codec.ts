@@ -1,6 +1,7 @@
 // Codecs convert between stored bytes and application values.
 
 import { CodecError } from "../errors.ts";
+import { checkJsonDepth } from "../internal/json-fields.ts";
 import { encodeText, isWellFormed } from "./keys.ts";
 
 /**
@@ -70,7 +71,7 @@ export type SchemaInput<S> = S extends StandardSchema<infer Input, infer _Output
 /** The output type of a Standard Schema. */
 export type SchemaOutput<S> = S extends StandardSchema<infer _Input, infer Output> ? Output : never;
 
-/** JSON without validation. Values decode to `unknown`. */
+/** JSON without validation. Values decode to `unknown`, and may be nested 1,000 levels deep. */
 export function jsonCodec(): Codec<unknown>;
 /** JSON that is validated with a Standard Schema on every read. Values decode to the schema's output type. */
 export function jsonCodec<S extends StandardSchema>(schema: S): Codec<SchemaOutput<S>, SchemaInput<S>>;
@@ -80,6 +81,7 @@ export function jsonCodec(schema?: StandardSchema): Codec<unknown> {
     encode: (value) => {
       const text = JSON.stringify(value);
       if (text === undefined) throw new TypeError(`a value of type ${typeof value} cannot be serialized as JSON`);
+      checkJsonDepth(text);
       return stringCodec.encode(text);
     },
     decode: (stored) => {
@@ -91,6 +93,7 @@ export function jsonCodec(schema?: StandardSchema): Codec<unknown> {
 
 /** The errors of `JSON.parse` quote the text, which may be a secret. They are logged, and stored in dead letters. */
 function parseJson(text: string): unknown {
+  checkJsonDepth(text);
   try {
     return JSON.parse(text);
   } catch (error) {

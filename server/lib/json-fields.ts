@@ -1,1 +1,1 @@
-export { fieldsOf, isObject, type JsonFields, parseFields } from "../../sdk/internal/json-fields.ts";
+export { fieldsOf, isObject, type JsonFields, parseFields, parseLimitedJson } from "../../sdk/internal/json-fields.ts";

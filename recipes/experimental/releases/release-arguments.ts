@@ -39,13 +39,14 @@ export function checkPublishOptions(options: PublishOptions, method: string, ext
 export function checkSelector(selector: CanarySelector): void {
   checkOptions(selector, ["instances", "labels", "percent"], "canary");
   const { instances, labels, percent } = selector as { [name: string]: unknown };
+  const isString = (value: unknown): boolean => typeof value === "string";
   const isValid =
-    (Array.isArray(instances) && instances.length > 0) ||
-    (isTree(labels) && Object.keys(labels).length > 0) ||
+    (Array.isArray(instances) && instances.length > 0 && instances.every(isString)) ||
+    (isTree(labels) && Object.keys(labels).length > 0 && Object.values(labels).every(isString)) ||
     (typeof percent === "number" && percent > 0 && percent <= 100);
   if (isValid && Object.keys(selector).length === 1) return;
   throw new InvalidArgumentError(
-    "invalid canary: expected one of non-empty `instances`, non-empty `labels`, and `percent` above 0 and at most 100",
+    "invalid canary: expected one of non-empty `instances`, non-empty `labels`, both with strings, and `percent` above 0 and at most 100",
   );
 }
 

@@ -1,4 +1,5 @@
 // Turns a publisher's values into the values of a release: encrypted, validated, and compared with another release.
+
 import { isDeepStrictEqual } from "node:util";
 import { InvalidArgumentError } from "../../../sdk/index.ts";
 import type { ConfigIssue } from "../../config/config-error.ts";
@@ -9,6 +10,7 @@ import {
   type ConfigTree,
   differenceAt,
   differingPaths,
+  exceedsDepth,
   findPaths,
   isReserved,
   isTree,
@@ -20,6 +22,7 @@ import {
   valueAt,
   withValueAt,
 } from "../../config/config-tree.ts";
+import { depthProblem, maxDocumentDepth } from "../../config/yaml-limits.ts";
 import {
   findMoved,
   forget,
@@ -73,6 +76,7 @@ export const issueOf = ({ path, message }: SourceProblem): ConfigIssue => ({ pat
 /** Returns a copy of `values`, and rejects anything that JSON would change. */
 export function copyValues(values: ConfigTree): ConfigTree {
   if (!isTree(values)) throw new InvalidArgumentError("invalid values: expected a plain object");
+  if (exceedsDepth(values, maxDocumentDepth)) throw new InvalidArgumentError(`invalid values: ${depthProblem}`);
   const [reserved] = findPaths(values, (_, path) => isReserved(path.at(-1)!));
   if (reserved !== undefined) {
     throw new InvalidArgumentError(`invalid value at ${pathText(reserved)}: the name is reserved; rename the key`);

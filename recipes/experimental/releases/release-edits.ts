@@ -1,4 +1,5 @@
 // Drafts a release that differs from the stable one in single values.
+
 import { InvalidArgumentError } from "../../../sdk/index.ts";
 import type { ConfigIssue } from "../../config/config-error.ts";
 import {
@@ -10,6 +11,7 @@ import {
   valueAt,
   withValueAt,
 } from "../../config/config-tree.ts";
+import { depthProblem, maxDocumentDepth } from "../../config/yaml-limits.ts";
 import type { Publisher } from "./publisher.ts";
 import { copyValues, type Draft, draftValues, isUnchanged, type SecretOptions } from "./release-draft.ts";
 import { isEncrypted } from "./release-secrets.ts";
@@ -22,6 +24,7 @@ export type Edit = readonly [path: Path, value: unknown];
 
 /** Returns the edit that sets `path` to a copy of `value`. */
 export function assignment(path: Path, value: unknown): Edit {
+  if (path.length > maxDocumentDepth) throw new InvalidArgumentError(`invalid path: ${depthProblem}`);
   const copy = valueAt(copyValues(withValueAt({}, path, value)), path);
   // The copy drops `undefined`, which would otherwise remove the value.
   if (copy === undefined) throw new InvalidArgumentError(`invalid value at ${pathText(path)}: expected a JSON value`);

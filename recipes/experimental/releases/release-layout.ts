@@ -1,6 +1,8 @@
 // The keys and records of a configuration with releases. Publishers write everything except `reports/`, which is the
 // only range that applications write.
+
 import { type Codec, InvalidArgumentError } from "../../../sdk/index.ts";
+import { parseLimitedJson } from "../../../sdk/internal/json-fields.ts";
 import { type ConfigTree, isTree, type Path } from "../../config/config-tree.ts";
 import type { CanarySelector, ReleaseInfo } from "./release-types.ts";
 
@@ -208,7 +210,7 @@ const record = <T>(isValid: (value: ConfigTree) => boolean): Codec<T | undefined
   decode(bytes) {
     let value: unknown;
     try {
-      value = JSON.parse(decoder.decode(bytes));
+      value = parseLimitedJson(decoder.decode(bytes));
     } catch {
       return undefined;
     }

@@ -1,9 +1,11 @@
 // Encryption of secret values. A secret is stored as `{ "$jwe": <compact JWE> }` (RFC 7516, `dir` with A256GCM). The
 // authenticated header names the configuration and the path, so a ciphertext that is copied elsewhere does not decrypt.
 // `absoluteName` includes the client's namespace.
+
 import { createHash, randomBytes } from "node:crypto";
 import { isDeepStrictEqual } from "node:util";
 import { type Client, InvalidArgumentError } from "../../../sdk/index.ts";
+import { parseLimitedJson } from "../../../sdk/internal/json-fields.ts";
 import type { SourceProblem } from "../../config/config-sources.ts";
 import {
   type ConfigTree,
@@ -122,7 +124,7 @@ export class Keyring {
         const allowed = { keyManagementAlgorithms: ["dir"], contentEncryptionAlgorithms: ["A256GCM"] };
         try {
           const { plaintext } = await compactDecrypt(secret.$jwe, key, allowed);
-          tree = withValueAt(tree, path, JSON.parse(Buffer.from(plaintext).toString()));
+          tree = withValueAt(tree, path, parseLimitedJson(Buffer.from(plaintext).toString()));
         } catch {
           // The cause could quote the plain text.
           problems.push({ path, message: "the secret is corrupt" });

@@ -12,6 +12,7 @@
 // Service names can nest: the instances of `user/admin` are also under `user/`. Permissions apply to keys, so the key
 // alone decides the service; see `serviceOf`.
 import { type Codec, InvalidArgumentError, type StandardSchema } from "../../../sdk/index.ts";
+import { checkJsonDepth, parseLimitedJson } from "../../../sdk/internal/json-fields.ts";
 import { validate } from "../../../sdk/internal.ts";
 import { checkEnvoySettings } from "./envoy-settings.ts";
 
@@ -67,6 +68,24 @@ export interface RegistryScope {
 
 /** Returns the prefix of all keys of a service. Its final slash keeps `billing2` out of the range of `billing`. */
 export const instancePrefix = (scope: RegistryScope, service: string): string => `${scope.servicePrefix}${service}/`;
+
+/** What tells a service from one of the same name in another environment. */
+export interface ServiceIdentity {
+  readonly service: string;
+  /** The prefix of its keys on the server, which is the same however a client divides it into namespace and name. */
+  readonly key: string;
+  /** The cluster ID, once the client knows it. */
+  readonly cluster: string | undefined;
+}
+
+/** A scope that may know where its keys are stored. */
+export type LocatedScope = RegistryScope & { readonly namespace?: string; readonly clusterId?: bigint | undefined };
+
+export const identityOf = (scope: LocatedScope, service: string): ServiceIdentity => ({
+  service,
+  key: (scope.namespace ?? "") + instancePrefix(scope, service),
+  cluster: scope.clusterId?.toString(16),
+});
 
 /** Names the keys that were searched, since the instances may be in another namespace or under another service prefix. */
 export const describeAbsence = (client: RegistryScope & { readonly namespace: string }, service: string): string =>
@@ -156,11 +175,12 @@ export function isInstanceOf(scope: RegistryScope, service: string, key: string,
 
 /** Validates the metadata of a registration, and returns it with `zone` added, if one is given. */
 export function checkedMetadata(metadata: unknown, zone: string | undefined): unknown {
+  checkStorable(metadata);
   checkEnvoySettings(metadata);
   if (zone === undefined) return metadata;
-  if (zone === "")
+  if (typeof zone !== "string" || zone === "")
     throw new InvalidArgumentError(
-      'invalid zone: expected a name such as "eu-1", got ""; omit the option if there is no zone',
+      `invalid zone: expected a name such as "eu-1", got ${JSON.stringify(zone)}; omit the option if there is no zone`,
     );
   if (metadata === undefined || metadata === null) return { zone };
   if (typeof metadata === "object" && !Array.isArray(metadata)) {
@@ -178,7 +198,8 @@ export function checkedMetadata(metadata: unknown, zone: string | undefined): un
 
 const noPorts: ReadonlyMap<string, number> = new Map();
 
-function portsOf(metadata: unknown): ReadonlyMap<string, number> {
+/** Returns the valid entries of `metadata.ports`. */
+export function portsOf(metadata: unknown): ReadonlyMap<string, number> {
   const ports = (metadata as { readonly ports?: unknown } | null | undefined)?.ports;
   if (typeof ports !== "object" || ports === null || Array.isArray(ports)) return noPorts;
   return new Map(Object.entries(ports).filter(([, port]) => Number.isInteger(port) && port > 0 && port <= 65_535));
@@ -220,19 +241,20 @@ export function endpointCodec(schema?: StandardSchema): Codec<EndpointRecord, ne
 
 const maxDepth = 100;
 
-const exceedsDepth = (value: unknown, depth: number): boolean =>
-  typeof value === "object" &&
-  value !== null &&
-  (depth === 0 || Object.values(value).some((member) => exceedsDepth(member, depth - 1)));
+/** A state record holds the metadata at its second level. */
+const maxMetadataDepth = maxDepth - 2;
 
-/**
- * Parses stored JSON. `JSON.parse` accepts any depth, but `JSON.stringify` overflows the stack, so one record could
- * otherwise break a reader of all services.
- */
-export function parseRecord(text: string): unknown {
-  const parsed: unknown = JSON.parse(text);
-  if (exceedsDepth(parsed, maxDepth)) throw new TypeError(`invalid record: nested more than ${maxDepth} levels deep`);
-  return parsed;
+/** Parses stored JSON. The limit keeps one record from breaking a reader of all services. */
+export const parseRecord = (text: string): unknown => parseLimitedJson(text, maxDepth);
+
+/** Rejects metadata that cannot be stored, or whose record no reader would accept. */
+function checkStorable(metadata: unknown): void {
+  try {
+    checkJsonDepth(JSON.stringify(metadata) ?? "", maxMetadataDepth);
+  } catch (cause) {
+    const expected = `expected a JSON value that is nested at most ${maxMetadataDepth} levels deep`;
+    throw new InvalidArgumentError(`invalid metadata: ${expected}`, { cause });
+  }
 }
 
 export function parseEndpoint(text: string): EndpointRecord {

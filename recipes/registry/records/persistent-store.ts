@@ -2,7 +2,16 @@
 // only while the instance is routable, and is written in the same transaction as the change that makes it so. Every
 // transaction compares all the keys that it was computed from, so a late write cannot revive a removed instance.
 
-import { bytesCodec, type Client, compare, type KeyValue, type Op, op, QuorateError } from "../../../sdk/index.ts";
+import {
+  bytesCodec,
+  type Client,
+  compare,
+  InvalidArgumentError,
+  type KeyValue,
+  type Op,
+  op,
+  QuorateError,
+} from "../../../sdk/index.ts";
 import { isDenied } from "../../../sdk/internal.ts";
 import type { Leadership } from "../../election/election.ts";
 import { backoff } from "../../internal/waiting.ts";
@@ -159,6 +168,13 @@ async function unlessLeaseExpired<T>(call: Promise<T>): Promise<T | undefined> {
   }
 }
 
+/** Readers skip a malformed record, so the instance would vanish without an error. */
+function encodeReadable(record: object, read: (stored: Uint8Array) => unknown): string {
+  const text = encodeState(record);
+  if (read(Buffer.from(text)) !== undefined) return text;
+  throw new InvalidArgumentError("invalid instance: its record would be unreadable; check the types of the options");
+}
+
 function stateWrites(
   client: Client,
   ref: PersistentRef,
@@ -167,13 +183,16 @@ function stateWrites(
 ): Op<unknown>[] {
   const key = persistentKey(client, ref.service, ref.id);
   const writes: Op<unknown>[] = [];
-  if (record !== stored.record) writes.push(record === undefined ? op.delete(key) : op.put(key, encodeState(record)));
+  if (record !== stored.record)
+    writes.push(record === undefined ? op.delete(key) : op.put(key, encodeReadable(record, readPersistent)));
   for (const id of stored.heartbeats.keys())
     if (!heartbeats.has(id)) writes.push(op.delete(heartbeatKey(client, ref, id)));
   for (const [id, { leaseId, status, output, ttlMs }] of heartbeats) {
     const before = stored.heartbeats.get(id);
     if (before?.leaseId === leaseId && before.status === status && before.output === output) continue;
-    writes.push(op.put(heartbeatKey(client, ref, id), encodeState({ status, output, ttlMs }), { leaseId }));
+    writes.push(
+      op.put(heartbeatKey(client, ref, id), encodeReadable({ status, output, ttlMs }, readHeartbeat), { leaseId }),
+    );
   }
   return writes;
 }

@@ -1,16 +1,17 @@
 // Creates SDK clients from the global flags: endpoints, TLS, credentials and timeouts.
 
-import { readFileSync, statSync } from "node:fs";
+import { statSync } from "node:fs";
 import { parseAddress } from "../../../sdk/connection/address.ts";
 import { checkNamespace, readContext, withContextPath } from "../../../sdk/context.ts";
 import type { Client, ClientOptions, Logger, TlsOptions } from "../../../sdk/index.ts";
 import type { Credentials } from "../../../sdk/internal.ts";
 import { type Side, withTlsFlags } from "../credentials/tls-advice.ts";
-import { badArguments } from "./command-error.ts";
+import { badArguments, CommandError } from "./command-error.ts";
 import type { FlagValues } from "./flag-values.ts";
 import type { Io } from "./io.ts";
 import { promptPassword } from "./prompt.ts";
 import { toBytes } from "./raw-text.ts";
+import { readLimitedFile } from "./read-input.ts";
 
 /** Imports the client on demand, because commands such as `version` and `completion` never connect. */
 async function connect(options: ClientOptions): Promise<Client> {
@@ -157,11 +158,12 @@ export function readTls(flags: FlagValues, side: Side): TlsOptions | undefined {
   };
 }
 
-/** Reads a file that the command line names. @throws CommandError if the file is unreadable. */
-export function readInputFile(path: string): Buffer {
+/** Reads a file that the command line names. @throws CommandError if the file is unreadable or too large. */
+export function readInputFile(path: string, maxBytes?: number): Buffer {
   try {
-    return readFileSync(path);
+    return readLimitedFile(path, maxBytes);
   } catch (error) {
+    if (error instanceof CommandError) throw error;
     throw badArguments(`failed to read ${path}: ${(error as Error).message}`);
   }
 }

@@ -84,6 +84,7 @@ export const invalid = (message: string): CommandError => new CommandError(messa
 
 /** Whether the line ends inside a double-quoted string, which then continues on the next line. */
 export function isOpen(line: string): boolean {
+  if (!line.includes('"')) return false;
   let quote = "";
   for (let at = 0; at < line.length; at++) {
     const letter = line[at]!;
@@ -109,13 +110,14 @@ export function splitWords(line: string): string[] {
       if (end < 0) throw invalid(`unclosed quote: ${line}`);
       word = (word ?? "") + line.slice(at + 1, end);
       at = end + 1;
-    } else {
-      if (!/\s/.test(letter)) word = (word ?? "") + letter;
-      else if (word !== undefined) {
-        words.push(word);
-        word = undefined;
-      }
+    } else if (/\s/.test(letter)) {
+      if (word !== undefined) words.push(word);
+      word = undefined;
       at += 1;
+    } else {
+      const [run] = /^[^\s"']+/.exec(line.slice(at))!;
+      word = (word ?? "") + run;
+      at += run.length;
     }
   }
   return word === undefined ? words : [...words, word];
@@ -144,9 +146,9 @@ function readQuoted(line: string, start: number): { readonly text: string; reado
     const letter = line[at]!;
     if (letter === '"') return { text: fromBytes(Buffer.concat(bytes)), end: at + 1 };
     if (letter !== "\\") {
-      const character = String.fromCodePoint(line.codePointAt(at)!);
-      bytes.push(Buffer.from(character));
-      at += character.length;
+      const [run] = /^[^"\\]+/.exec(line.slice(at))!;
+      bytes.push(Buffer.from(run));
+      at += run.length;
       continue;
     }
     const found = /^\\(?:x([0-9a-fA-F]{2})|([0-7]{3})|u([0-9a-fA-F]{4})|U([0-9a-fA-F]{8})|(.))/s.exec(line.slice(at));

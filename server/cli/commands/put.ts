@@ -1,6 +1,5 @@
 // `put`: writes a key, with a value from the command line or from standard input.
 
-import { buffer } from "node:stream/consumers";
 import { rpcMethods, type wire } from "../../../sdk/internal.ts";
 import type { Command } from "../client/command.ts";
 import { flag } from "../client/command-description.ts";
@@ -9,6 +8,7 @@ import type { CommandContext } from "../client/context.ts";
 import type { FlagValues } from "../client/flag-values.ts";
 import { parseLeaseId } from "../client/ids.ts";
 import { toBytes } from "../client/raw-text.ts";
+import { readStdin } from "../client/read-input.ts";
 
 export const putFlags = [
   flag.string("lease", "ID of the lease to attach the key to, in hexadecimal", "0"),
@@ -31,7 +31,7 @@ export const commands: readonly Command[] = [
 ];
 
 async function run(context: CommandContext): Promise<void> {
-  const request = await readPut(context.args, context.flags, () => buffer(context.io.input));
+  const request = await readPut(context.args, context.flags, () => readStdin(context.io.input));
   const response = await context.call(rpcMethods.kv.put, request);
   await context.print({ kind: "put", response });
 }

@@ -1,9 +1,9 @@
 // `quota set|list|remove|export|import` and `rate-limit set|list|remove`.
-import { readFile } from "node:fs/promises";
-import { buffer } from "node:stream/consumers";
+
 import type { QuotaListResponse } from "../../../proto/gen/quoratepb/quota.ts";
 import { sleep, systemClock } from "../../../sdk/internal/clock.ts";
 import { maxPrefixBytes, maxQuotas } from "../../core/state/quota/quota-table.ts";
+import { parseLimitedJson } from "../../lib/json-fields.ts";
 import { size } from "../../tools/diagnostics/finding.ts";
 import type { Command } from "../client/command.ts";
 import { flag } from "../client/command-description.ts";
@@ -12,6 +12,7 @@ import type { CommandContext } from "../client/context.ts";
 import { callExtension } from "../client/extension-call.ts";
 import { prefixText, quotaMethods } from "../client/quota-calls.ts";
 import { toBytes } from "../client/raw-text.ts";
+import { readLimitedFile, readStdin } from "../client/read-input.ts";
 import { lines, print, table } from "../printers/report.ts";
 
 /** The JSON forms, as listed and exported. A limit of 0 means none. */
@@ -144,7 +145,7 @@ function parseExport(bytes: Uint8Array): { readonly quotas: QuotaLimits[]; reado
     new CommandError(`failed to import: ${cause}; expected the output of \`quota export\``, exitStatus.invalidInput);
   let parsed: { readonly [section: string]: unknown } | null;
   try {
-    parsed = JSON.parse(new TextDecoder("utf-8", { fatal: true }).decode(bytes));
+    parsed = parseLimitedJson(new TextDecoder("utf-8", { fatal: true }).decode(bytes)) as typeof parsed;
   } catch (error) {
     throw invalid((error as Error).message);
   }
@@ -246,7 +247,9 @@ export const commands: readonly Command[] = [
     async run(context) {
       context.expectAtMost(1, "quota import takes one file");
       const [file = "-"] = context.args;
-      const bytes = await (file === "-" ? buffer(context.io.input) : readFile(file)).catch((error: Error) => {
+      const read = async (): Promise<Buffer> => (file === "-" ? readStdin(context.io.input) : readLimitedFile(file));
+      const bytes = await read().catch((error: Error) => {
+        if (error instanceof CommandError) throw error;
         throw new CommandError(`failed to read ${file}: ${error.message}`, exitStatus.io);
       });
       const { quotas, rateLimits } = parseExport(bytes);

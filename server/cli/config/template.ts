@@ -3,7 +3,7 @@
 import Mustache, { type TemplateSpans } from "mustache";
 import { valueAt } from "../../../recipes/config/config-tree.ts";
 import type { ConfigTree } from "../../../recipes/index.ts";
-import { parsePath } from "../../../recipes/internal.ts";
+import { maxDocumentDepth, parsePath } from "../../../recipes/internal.ts";
 
 /** Renders a template. Its errors name paths, but never contain values. */
 export type Template = (values: ConfigTree) => string;
@@ -22,8 +22,11 @@ export function parseTemplate(text: string): Template {
   };
 }
 
-const flatten = (spans: TemplateSpans): TemplateSpans =>
-  spans.flatMap((span) => [span, ...(Array.isArray(span[4]) ? flatten(span[4]) : [])]);
+/** Mustache parses without recursion, but renders with it. */
+function flatten(spans: TemplateSpans, depth = 0): TemplateSpans {
+  if (depth > maxDocumentDepth) throw new Error(`sections are nested more than ${maxDocumentDepth} levels deep`);
+  return spans.flatMap((span) => [span, ...(Array.isArray(span[4]) ? flatten(span[4], depth + 1) : [])]);
+}
 
 /** Adds quoted names, as in `limits."a.example.com"`, to the dotted names of Mustache. */
 class PathContext extends Mustache.Context {

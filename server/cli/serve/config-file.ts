@@ -1,8 +1,9 @@
 // Parses etcd's YAML configuration file. Keys are the flag names, except that TLS, discovery and socket options are
 // nested, and durations may be integers in nanoseconds. Unknown keys are only warnings, because etcd's sample file
 // contains some.
-import { readFileSync } from "node:fs";
-import { isMap, isScalar, isSeq, type Node, parseDocument, type YAMLMap } from "yaml";
+import { CST, isMap, isScalar, isSeq, Lexer, type Node, Parser, parseDocument, type YAMLMap } from "yaml";
+import { describeYamlExcess } from "../../../recipes/config/yaml-limits.ts";
+import { readLimitedFile } from "../client/read-input.ts";
 import { nearestName } from "../nearest-name.ts";
 import { flagsByName } from "./flags-table.ts";
 import type { Problem, Setting, Settings } from "./setting.ts";
@@ -43,10 +44,13 @@ const notInFile = new Set([
   "raft-write-timeout",
 ]);
 
+/** Many times the size of a file that sets and explains every flag. */
+const maxFileBytes = 256 * 1024;
+
 export function readConfigFile(path: string, label: string): Settings {
   let text: string;
   try {
-    text = new TextDecoder("utf-8", { fatal: true }).decode(readFileSync(path));
+    text = new TextDecoder("utf-8", { fatal: true }).decode(readLimitedFile(path, maxFileBytes));
   } catch (error) {
     const found = `${path}: ${(error as Error).message}`;
     const problem = { label, found, expected: "a readable YAML file", suggestion: `${label}=FILE` };
@@ -59,6 +63,11 @@ export function parseConfig(text: string, path: string): Settings {
   const settings: Setting[] = [];
   const problems: Problem[] = [];
   const warnings: string[] = [];
+  const excess = describeYamlExcess({ CST, Lexer, Parser }, text);
+  if (excess !== undefined) {
+    problems.push({ label: path, found: excess, expected: "YAML within the limits", suggestion: "name: default" });
+    return { settings, problems, warnings };
+  }
   const document = parseDocument(text);
   for (const { message } of document.errors) {
     problems.push({ label: path, found: message.split("\n")[0] ?? "", expected: "YAML", suggestion: "name: default" });

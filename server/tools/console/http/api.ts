@@ -11,6 +11,7 @@ import type { ContentfulStatusCode } from "hono/utils/http-status";
 import type { StreamingApi } from "hono/utils/stream";
 import { z } from "zod";
 import type { Clock } from "../../../lib/clock.ts";
+import { parseLimitedJson } from "../../../lib/json-fields.ts";
 import type { Logger } from "../../../lib/logger.ts";
 import { raceTimeout, repeat } from "../../../lib/sleep.ts";
 import { unmapped } from "../../../lib/system/system-dual-stack.ts";
@@ -273,7 +274,7 @@ function limitBody(maxSize: number): MiddlewareHandler<Env> {
 async function readJson(c: Context<Env>): Promise<unknown> {
   const text = await c.req.text();
   try {
-    return text === "" ? undefined : JSON.parse(text);
+    return text === "" ? undefined : parseLimitedJson(text);
   } catch (error) {
     throw new ApiError("INVALID", `failed to parse request body: ${(error as Error).message}`);
   }

@@ -1,9 +1,10 @@
 // The export file format: one JSON line or YAML list item per key. Binary data is stored in `keyBase64` and
 // `valueBase64`.
 
-import { type Document, isScalar, parseDocument, stringify, visit } from "yaml";
+import { CST, type Document, isScalar, Lexer, Parser, parseDocument, stringify, visit } from "yaml";
+import { describeYamlExcess } from "../../../../recipes/internal.ts";
 import { type ByteString, byteStringFrom, bytesOf } from "../../../lib/byte-string.ts";
-import { isObject, type JsonFields } from "../../../lib/json-fields.ts";
+import { isObject, type JsonFields, parseLimitedJson } from "../../../lib/json-fields.ts";
 import { storedValue } from "../../diagnostics/index.ts";
 import { ApiError } from "../http/api-error.ts";
 import type { TransferFormat } from "../shared/transfer.ts";
@@ -63,15 +64,19 @@ function readLines(text: string): readonly JsonFields[] {
     .filter((line) => line.trim() !== "")
     .map((line) => {
       try {
-        return fieldsOf(JSON.parse(line));
+        return fieldsOf(parseLimitedJson(line));
       } catch (error) {
         if (error instanceof ApiError) throw error;
+        if (error instanceof TypeError) throw invalidFile(error.message);
         throw invalidFile(`malformed JSON line: ${line.slice(0, 200)}`);
       }
     });
 }
 
 function readYaml(text: string): readonly JsonFields[] {
+  // The limit of the request body bounds the size: one entry may hold the largest value.
+  const excess = describeYamlExcess({ CST, Lexer, Parser }, text, Number.POSITIVE_INFINITY);
+  if (excess !== undefined) throw invalidFile(excess);
   // The failsafe schema parses every scalar as a string, so values such as 1.10 are preserved. The parser's duplicate
   // key check and pretty errors take quadratic time and could block the event loop for hours, so both are disabled.
   const linear = { uniqueKeys: false, prettyErrors: false };

@@ -1,5 +1,6 @@
 // Parses the request target and body.
 import type { IncomingHttpHeaders, IncomingMessage } from "node:http";
+import { parseLimitedJson } from "../../../lib/json-fields.ts";
 import { HttpError } from "./response.ts";
 
 const maxTargetCharacters = 8192;
@@ -47,7 +48,7 @@ export async function readJson(request: IncomingMessage): Promise<unknown> {
       if (bytes > maxBodyBytes) break;
       chunks.push(chunk as Buffer);
     }
-    if (bytes <= maxBodyBytes) return JSON.parse(Buffer.concat(chunks).toString());
+    if (bytes <= maxBodyBytes) return parseLimitedJson(Buffer.concat(chunks).toString());
   } catch (error) {
     throw new HttpError(400, `failed to decode the request body: ${(error as Error).message}`);
   }

@@ -68,6 +68,6 @@ test("values that cannot be variables are rejected without being quoted", () => 
     () => toVariables({ maxIdle: 1, max_idle: 2 }, ""),
     /maxIdle and max_idle both map to the variable MAX_IDLE/,
   );
-  assert.throws(() => toVariables({ a: "secret\0" }, ""), /^Error: a contains a NUL character/);
-  assert.throws(() => toVariables({ a: "x".repeat(128 * 1024) }, ""), /^Error: a exceeds the size limit/);
+  assert.throws(() => toVariables({ a: "secret\0" }, ""), /^CommandError: a contains a NUL character/);
+  assert.throws(() => toVariables({ a: "x".repeat(128 * 1024) }, ""), /^CommandError: a exceeds the size limit/);
 });
