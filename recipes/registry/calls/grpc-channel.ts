@@ -17,6 +17,7 @@ import {
   InstanceChannel,
   type ParentCall,
 } from "./grpc-pool.ts";
+import { intentOf } from "./intended-instance.ts";
 import {
   type ResolverFactory,
   ServiceCaller,
@@ -150,6 +151,7 @@ class BalancedChannel implements GrpcChannel {
       policy,
       isClosed: () => this.#state === connectivityState.shutdown,
       acquire: (endpoint) => this.#acquire(endpoint),
+      intentOf: (endpoint) => intentOf(endpoint, destinationOf(endpoint, this.#portName)),
       createMetadata: grpc.createMetadata,
     };
   }

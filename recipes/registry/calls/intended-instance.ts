@@ -1,5 +1,7 @@
 // How a request names the registration that it was sent to, so that the next process at that address can reject it; see
-// `service/port-guard.ts`. `Host` would not do: callers map it to any service, and other clients send any value.
+// `../registration/port-guard.ts`. `Host` would not do: callers map it to any service, and other clients send any value.
+//
+// Callers and guards of different releases meet, so fields are only ever added, and a guard requires none of the new ones.
 
 import type { IncomingMessage } from "node:http";
 import { type Destination, formatDestination, type Target } from "./destination.ts";
@@ -7,14 +9,19 @@ import { type Destination, formatDestination, type Target } from "./destination.
 export const intentHeader = "quorate-instance";
 /** Repeats the intent, which tells a rejection from an application's own 421 and from one that a proxy relays. */
 export const rejectionHeader = "quorate-rejected";
+export const rejectionReason = "another service now listens at this address";
 
 /** Returns the value of {@link intentHeader}, or `undefined` if the endpoint belongs to no process. */
 export function intentOf({ registrant, address }: Target, destination: Destination): string | undefined {
   if (registrant === undefined) return undefined;
-  const { service, sinceMs, leaseId } = registrant;
+  const { service, key, cluster, sinceMs, leaseId } = registrant;
   const to = formatDestination(destination);
-  return String(new URLSearchParams({ service, address, to, since: String(sinceMs), lease: String(leaseId) }));
+  const fields = { service, address, to, since: String(sinceMs), lease: String(leaseId), key };
+  return String(new URLSearchParams(cluster === undefined ? fields : { ...fields, cluster }));
 }
+
+/** Asks for the rejection as a refused HTTP/2 stream, which a gRPC library retries by itself (gRFC A6). */
+export const withRefusal = (intent: string): string => `${intent}&refuse=1`;
 
 /** Whether the request was rejected before the application saw it. */
 export const isMisdirected = ({ statusCode, headers }: IncomingMessage, intent: string | undefined): boolean =>

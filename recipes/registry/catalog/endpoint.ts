@@ -1,6 +1,13 @@
 // The client's view of a service's instances. Processes that share an address are merged into one endpoint.
 import { splitAddress } from "../records/address.ts";
-import { instancePrefix, placeKeyOf, type RegistryScope, serviceOf } from "../records/endpoint-record.ts";
+import {
+  identityOf,
+  instancePrefix,
+  type LocatedScope,
+  placeKeyOf,
+  type ServiceIdentity,
+  serviceOf,
+} from "../records/endpoint-record.ts";
 import type { StoredInstance } from "./instance-list.ts";
 
 /** A destination of calls: one instance of a service, or several processes that share an address. */
@@ -26,7 +33,7 @@ export interface ServiceEndpoint<M = unknown> {
   /** @internal An opaque string that changes whenever the instance registers again. */
   readonly incarnation: string;
   /** @internal The newest process's service, which may be nested, registration time and lease. Unset for a permanent entry. */
-  readonly registrant?: { readonly service: string; readonly sinceMs: number; readonly leaseId: bigint } | undefined;
+  readonly registrant?: (ServiceIdentity & { readonly sinceMs: number; readonly leaseId: bigint }) | undefined;
   /** Registration time according to the instance's clock; `undefined` if another client library registered it. */
   readonly registeredAt: Date | undefined;
   /** Revision of the last change. */
@@ -43,7 +50,7 @@ export const addressesOf = ({
 
 /** Groups instances into endpoints, sorted by key. */
 export function toEndpoints<M>(
-  scope: RegistryScope,
+  scope: LocatedScope,
   service: string,
   instances: readonly StoredInstance<M>[],
 ): readonly ServiceEndpoint<M>[] {
@@ -62,7 +69,7 @@ export function toEndpoints<M>(
 const known = new WeakMap<StoredInstance<unknown>, ServiceEndpoint<unknown>>();
 
 function toEndpoint<M>(
-  scope: RegistryScope,
+  scope: LocatedScope,
   service: string,
   key: string,
   members: readonly StoredInstance<M>[],
@@ -88,7 +95,7 @@ function toEndpoint<M>(
     zone,
     weight: members.reduce((sum, { value }) => sum + (value.instance?.weight ?? 1), 0),
     incarnation: instance === undefined ? `${key}@${oldest.createRevision}` : `${instance.id}/${instance.epoch}`,
-    registrant: isPermanent ? undefined : { service: serviceOf(scope, key) ?? service, sinceMs, leaseId },
+    registrant: isPermanent ? undefined : { ...identityOf(scope, serviceOf(scope, key) ?? service), sinceMs, leaseId },
     registeredAt: instance?.since,
     revision: members.reduce((newest, { modRevision }) => (modRevision > newest ? modRevision : newest), 0n),
   };

@@ -10,15 +10,17 @@ import { checkOptions } from "../../../sdk/internal/options.ts";
 import { grpcStatus } from "../../../sdk/internal.ts";
 import { checkClient } from "../../internal/check-client.ts";
 import { connectionError } from "../../internal/waiting.ts";
-import { destinationOf } from "../calls/destination.ts";
+import { destinationOf, formatDestination } from "../calls/destination.ts";
 import { authorityOf } from "../calls/grpc-channel.ts";
 import type { GrpcMetadata, GrpcStatus } from "../calls/grpc-pool.ts";
+import { intentOf, withRefusal } from "../calls/intended-instance.ts";
 import type { Registry } from "../registry.ts";
 import { groupByZone, weighByShare, type ZoneGroup } from "../resolver/locality.ts";
 import { type LoadBalancingOptions, readListOptions } from "../resolver/resolve-options.ts";
 import { maxStaleAfterCloseMs, type Resolver, savedAfterMs } from "../resolver/resolver.ts";
 import { isPickFirst, toServiceConfig } from "./grpc-service-config.ts";
 import { repeatByWeight } from "./grpc-weights.ts";
+import { registerIntentPolicy, withIntentPolicy } from "./intent-policy.ts";
 import { type GrpcAddress, Reachability } from "./reachability.ts";
 
 interface GrpcEndpoint {
@@ -137,6 +139,7 @@ export function registerGrpcResolver(
   readListOptions(options);
   const { scheme = "quorate", authority = "" } = options;
   const { experimental } = grpc;
+  registerIntentPolicy(experimental);
   const schemes = bindings.get(experimental) ?? new Map<string, Map<string, Binding>>();
   const authorities = schemes.get(scheme) ?? new Map<string, Binding>();
   if (!schemes.has(scheme)) experimental.registerResolver(scheme, createResolverClass(grpc, authorities) as never);
@@ -171,6 +174,8 @@ class ChannelResolver {
   #resolver: Resolver | undefined;
   /** The last list passed to the channel, as JSON. */
   #lastSent: string | undefined;
+  /** By the address of a connection; see `intentOf`. */
+  #intents: ReadonlyMap<string, string | undefined> = new Map();
   #timer: Timer | undefined;
   #reachability: Reachability | undefined;
   /** Decides the zone of a `pick_first` channel. It is drawn once, so that the order of the list is stable. */
@@ -275,6 +280,9 @@ class ChannelResolver {
 
   #show(resolver: Resolver, serviceConfig: object, { preferredZones = [], portName }: GrpcResolverOptions): void {
     const all = entriesOf(resolver, portName);
+    this.#intents = new Map(
+      all.map(({ address, intent }) => [formatDestination(address).replace(/^unix:/, ""), intent]),
+    );
     const reachable = all.filter(({ address }) => this.#reachability?.isReachable(address) ?? true);
     // Without a reachable instance the channel gets all, so that its calls report why they cannot connect.
     const groups = groupByZone(reachable.some(({ weight }) => weight > 0) ? reachable : all, preferredZones);
@@ -292,7 +300,12 @@ class ChannelResolver {
     if (text === emptyList) this.#fail(resolver.describeEmptyList(), serviceConfig);
   }
 
-  #send(endpoints: GrpcEndpoint[], serviceConfig: object): void {
+  #withIntents(serviceConfig: object): object {
+    return withIntentPolicy(serviceConfig, (address) => this.#intents.get(address));
+  }
+
+  #send(endpoints: GrpcEndpoint[], given: object): void {
+    const serviceConfig = this.#withIntents(given);
     if (typeof this.#listener === "function") {
       this.#listener({ ok: true, value: endpoints }, {}, { ok: true, value: serviceConfig }, "");
     } else this.#listener.onSuccessfulResolution(endpoints, serviceConfig, null, null, {});
@@ -302,7 +315,7 @@ class ChannelResolver {
     const metadata = new this.#grpc.Metadata() as GrpcMetadata;
     const error: GrpcStatus = { code: grpcStatus.unavailable, details, metadata };
     if (typeof this.#listener === "function") {
-      this.#listener({ ok: false, error }, {}, { ok: true, value: serviceConfig }, details);
+      this.#listener({ ok: false, error }, {}, { ok: true, value: this.#withIntents(serviceConfig) }, details);
     } else this.#listener.onError(error);
   }
 }
@@ -313,6 +326,7 @@ interface LocatedEntry {
   readonly address: GrpcAddress;
   readonly weight: number;
   readonly zone: string | undefined;
+  readonly intent: string | undefined;
 }
 
 /** Converts the endpoints. TCP addresses without a port are unusable and omitted. */
@@ -321,7 +335,9 @@ function entriesOf({ endpoints }: Resolver, portName: string | undefined): Locat
     if (portName !== undefined && !endpoint.ports.has(portName)) return [];
     const destination = destinationOf(endpoint, portName ?? "grpc");
     if ("port" in destination && destination.port === undefined) return [];
-    return [{ address: destination as GrpcAddress, weight: endpoint.weight, zone: endpoint.zone }];
+    const { weight, zone } = endpoint;
+    const intent = intentOf(endpoint, destination);
+    return [{ address: destination as GrpcAddress, weight, zone, intent: intent && withRefusal(intent) }];
   });
 }
 

@@ -2,14 +2,25 @@
 
 import { sharedState } from "../../../sdk/internal/copies.ts";
 import { splitAddress } from "../records/address.ts";
+import type { ServiceIdentity } from "../records/endpoint-record.ts";
 
-const maxEntries = 10_000;
+const maxEntries = 30_000;
 const entries = (): Set<string> => sharedState(globalThis, "ownServices", () => new Set<string>());
-const entryOf = (service: string, address: string): string => `${splitAddress(address).port ?? address} ${service}`;
 
-export function addOwnService(service: string, address: string): void {
-  const own = entries().add(entryOf(service, address));
-  if (own.size > maxEntries) own.delete(own.values().next().value!);
+/** A caller names the key and the cluster only if it knows them. */
+export type PartialIdentity = Pick<ServiceIdentity, "service"> & {
+  readonly [Name in "key" | "cluster"]?: string | undefined;
+};
+
+const entryOf = ({ service, key, cluster }: PartialIdentity, address: string): string =>
+  `${splitAddress(address).port ?? address} ${key === undefined ? service : JSON.stringify([key, cluster])}`;
+
+export function addOwnService({ service, key, cluster }: ServiceIdentity, address: string): void {
+  const own = entries();
+  for (const identity of [{ service }, { service, key }, { service, key, cluster }]) {
+    if (own.add(entryOf(identity, address)).size > maxEntries) own.delete(own.values().next().value!);
+  }
 }
 
-export const isOwnService = (service: string, address: string): boolean => entries().has(entryOf(service, address));
+export const isOwnService = (identity: PartialIdentity, address: string): boolean =>
+  entries().has(entryOf(identity, address));

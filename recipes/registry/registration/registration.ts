@@ -37,6 +37,7 @@ import {
   checkedWeight,
   encodeEndpoint,
   type Instance,
+  identityOf,
   instancePrefix,
   readEndpoint,
   sharedKey,
@@ -44,6 +45,7 @@ import {
 import { failureOutput, outputIntervalMs, statusKey } from "../records/state-record.ts";
 import { type HealthCheck, HealthProbe } from "./health-probe.ts";
 import { addOwnService } from "./own-services.ts";
+import { calledPorts, guardPorts } from "./port-guard.ts";
 import { monitorAddress, warnOfName } from "./reachability-warnings.ts";
 import { type Status, StatusKey } from "./status-key.ts";
 
@@ -163,6 +165,7 @@ export class Registration
   #end: "failed" | "closed" | undefined;
   readonly #probe: HealthProbe | undefined;
   #addressMonitor: Timer | undefined;
+  #stopGuard: (() => void) | undefined;
   /** Time of the first write. */
   #since: Date | undefined;
   readonly #zone: string | undefined;
@@ -356,7 +359,9 @@ export class Registration
 
   /** @internal Resolves once the instance is registered for the first time. */
   async start(options: CallOptions): Promise<void> {
-    addOwnService(this.service, this.address);
+    addOwnService(identityOf(this.#client, this.service), this.address);
+    const claim = { client: this.#client, name: this.service, address: this.address, isServed: false };
+    this.#stopGuard = guardPorts(claim, calledPorts(this.address, this.metadata));
     warnOfName(this.service, this.#warn);
     this.#addressMonitor = monitorAddress(this.#client.clock, this.service, this.address, this.#warn);
     this.#probe?.start();
@@ -366,6 +371,8 @@ export class Registration
       await this.#waitFor(options, timeoutMs, (signal) =>
         this.#isHealthy ? this.#reconciler.publish(signal) : this.#reconciler.untilWritten(signal),
       );
+      // A lazy client knows its cluster only now.
+      addOwnService(identityOf(this.#client, this.service), this.address);
       this.#isStarted = true;
       if (this.#end === undefined) this.#client.work.registrations.add(this);
     } catch (error) {
@@ -553,6 +560,7 @@ export class Registration
     }
     if (!isFinal(state) || isFinal(previous)) return;
     this.#addressMonitor?.cancel();
+    this.#stopGuard?.();
     const cause = error === undefined ? undefined : toQuorateError(error);
     if (cause !== undefined && this.#isStarted && !isEndObserved) warn(cause);
     safeEmit(() => this.emit("close", cause));

@@ -3,22 +3,33 @@
 import assert from "node:assert/strict";
 import { randomUUID } from "node:crypto";
 import { once } from "node:events";
-import { createServer, type RequestListener, request, type Server } from "node:http";
+import { createServer, type RequestListener, type RequestOptions, request, type Server } from "node:http";
 import { join } from "node:path";
 import { Readable } from "node:stream";
+import { text } from "node:stream/consumers";
 import { type TestContext, test } from "node:test";
+import { promisify } from "node:util";
+import * as grpc from "@grpc/grpc-js";
 import { Module } from "@nestjs/common";
 import { NestFactory } from "@nestjs/core";
 import { fastify } from "fastify";
 import { fastifyQuorate } from "../../../recipes/fastify/index.ts";
-import { connectService, QuorateService, Registry, type ServiceOptions } from "../../../recipes/index.ts";
+import {
+  connectService,
+  QuorateService,
+  Registry,
+  registerGrpcResolver,
+  type ServiceOptions,
+} from "../../../recipes/index.ts";
 import { QuorateModule } from "../../../recipes/nestjs/index.ts";
 import { encodeEndpoint } from "../../../recipes/registry/records/endpoint-record.ts";
-import { guardPort } from "../../../recipes/service/port-guard.ts";
+import { guardPorts } from "../../../recipes/registry/registration/port-guard.ts";
+import { connect } from "../../../sdk/index.ts";
+import { startTestServer } from "../../../server/testing/index.ts";
 import { tempDir } from "../../support/temp-dir.ts";
 import { VirtualClock } from "../../support/virtual-clock.ts";
 import { waitFor } from "../../support/wait.ts";
-import { inOrder, listen, startHttp } from "../registry/backends.ts";
+import { callUnary, inOrder, ledgerDefinition, listen, startGrpc, startHttp } from "../registry/backends.ts";
 import { eachTarget } from "../support.ts";
 
 type Host = (t: TestContext, options: ServiceOptions, handle: RequestListener) => Promise<[QuorateService, Server]>;
@@ -74,6 +85,17 @@ const respond =
   (request, response) =>
     request.resume().on("end", () => response.writeHead(status).end(body));
 
+/** Sends `chunks` with node:http, and returns the response as `STATUS BODY`. */
+async function send(url: string, options: RequestOptions, chunks: readonly Buffer[] = []): Promise<string> {
+  const outgoing = request(url, { method: "POST", ...options });
+  Readable.from(chunks).pipe(outgoing);
+  const [response] = await once(outgoing, "response");
+  return `${response.statusCode} ${await text(response)}`;
+}
+
+const chunksOf = (count: number, bytes: number): Buffer[] =>
+  Array.from({ length: count }, (_, index) => Buffer.alloc(bytes, 97 + (index % 26)));
+
 eachTarget((world) => {
   const optionsOf = (name: string): ServiceOptions => ({
     name,
@@ -103,7 +125,7 @@ eachTarget((world) => {
       const response = await fetch(`http://${name}/`, init);
       return `${response.status} ${await response.text()}`;
     };
-    return { prefix, client, registry, lease, mailer, server, address, put, call };
+    return { prefix, client, registry, lease, mailer, server, address, fallback, put, call };
   }
 
   for (const [kind, host] of Object.entries(hosts)) {
@@ -139,6 +161,141 @@ eachTarget((world) => {
       assert.equal(wrong.length, 0, `${wrong.length} wrong: ${wrong.join(", ")}`);
     });
   }
+
+  for (const [kind, host] of Object.entries(hosts)) {
+    test(`${kind}: a request of an agent for an earlier process reaches another instance whole`, async (t) => {
+      let handled = 0;
+      const { prefix, registry, put } = await setUp(t, host, (...args) => respond(`mailer ${++handled}`)(...args));
+      using echo = await startHttp(async (request, response) => response.end(await text(request)));
+      await put("killed", 1);
+      await put("killed", 0, echo.address, "z");
+      const connector = () => registry.createConnector({ namePrefix: prefix, strategy: inOrder });
+      for (const chunks of [[], chunksOf(1, 7), chunksOf(30, 30_000)]) {
+        const expected = `200 ${Buffer.concat(chunks)}`;
+        for (const headers of [{}, { "Quorate-Instance": "service=gateway&to=10.0.0.1:80&since=0" }]) {
+          await using first = connector();
+          // The second request reuses the connection.
+          for (const _ of [1, 2])
+            assert((await send("http://killed/", { agent: first.httpAgent, headers }, chunks)) === expected);
+          await using second = connector();
+          const origin = { protocol: "http:", hostname: "killed", port: "" };
+          const socket = await promisify(second.undiciConnect)(origin);
+          assert((await send("http://killed/", { createConnection: () => socket!, headers }, chunks)) === expected);
+        }
+      }
+      await using own = connector();
+      assert.equal(await send("http://mailer/", { agent: own.httpAgent }), "200 mailer 1");
+    });
+  }
+
+  test("a rejected request of an agent fails as not applied if it cannot be sent again", async (t) => {
+    const { prefix, registry, fallback, put } = await setUp(t, hosts.server);
+    const failure = { code: "CONNECTION_FAILED", outcome: "notApplied", message: /another service/ };
+    const fails = async (options: RequestOptions, chunks?: Buffer[]): Promise<void> => {
+      await using connector = registry.createConnector({ namePrefix: prefix, strategy: inOrder });
+      await assert.rejects(send("http://killed/", { agent: connector.httpAgent, ...options }, chunks), failure);
+    };
+    await put("killed", 1);
+    await fails({});
+    await fails({ headers: { expect: "100-continue" } }, chunksOf(1, 7));
+    await put("killed", 0, fallback.address, "z");
+    await fails({}, chunksOf(1, 2_000_000));
+  });
+
+  test("a service of the same name is rejected if it is in another namespace, prefix or cluster", async (t) => {
+    const { prefix, address, put } = await setUp(t, hosts.server);
+    await using cluster = await startTestServer();
+    const { endpoint } = world.server;
+    const statusOf = async (options: Parameters<typeof connect>[0] & object, isOwn = false): Promise<unknown> => {
+      await using other = await connect(options);
+      const { id: leaseId } = await other.lease.grant({ ttl: "1m" });
+      const key = `${other.servicePrefix}${prefix}mailer/0`;
+      if (!isOwn) await other.kv.put(key, JSON.stringify({ Addr: address }), { leaseId });
+      await using fetch = new Registry(other).createFetch({ namePrefix: prefix, filter: ({ id }) => id === "0" });
+      return await fetch("http://mailer/").then(
+        ({ status }) => status,
+        ({ message }) => /another service/.test(message) || message,
+      );
+    };
+    assert.equal(await statusOf({ endpoints: endpoint, namespace: `${prefix}staging/` }), true);
+    assert.equal(await statusOf({ endpoints: endpoint, servicePrefix: `${prefix}fleet/` }), true);
+    assert.equal(await statusOf({ endpoints: cluster.endpoint }), true);
+    await put("mailer", 1);
+    assert.equal(await statusOf({ endpoints: endpoint, namespace: "services/", servicePrefix: "none" }, true), 200);
+    // A caller of an earlier release names neither.
+    const intentFor = (service: string) => ({
+      "quorate-instance": String(new URLSearchParams({ service, address, to: address, since: "1", lease: "1" })),
+    });
+    assert.equal(await send(`http://${address}`, { headers: intentFor(`${prefix}mailer`) }), "200 mailer");
+    assert.equal(await send(`http://${address}`, { headers: intentFor("other") }), "421 ");
+  });
+
+  /** Each registers a gRPC server that listens on `port`. */
+  const grpcHosts: Record<string, (port: number) => [Partial<ServiceOptions>, (service: QuorateService) => unknown]> = {
+    "its port": (port) => [{ address: "127.0.0.1" }, (service) => service.serve({ port })],
+    "a named port": (port) => [
+      { metadata: { ports: { grpc: port } } },
+      (service) => service.serve(createServer().listen(0, "127.0.0.1")),
+    ],
+    "a named port, before the registration": (port) => [{ metadata: { ports: { grpc: port } } }, () => undefined],
+    "the address of a NestJS microservice": (port) => [
+      { address: `127.0.0.1:${port}` },
+      (service) => service.registerInBackground(undefined),
+    ],
+  };
+
+  for (const [kind, host] of Object.entries(grpcHosts)) {
+    test(`gRPC at ${kind}: only calls for an earlier process go elsewhere`, async (t) => {
+      const { prefix, registry, put } = await setUp(t, hosts.server);
+      let handled = 0;
+      const chat = (call: grpc.ServerDuplexStream<string, string>) => call.end(`wrong ${++handled}`);
+      using taker = await startGrpc((_, done) => done(null, `taker ${++handled}`), { chat });
+      using other = await startGrpc((_, done) => done(null, "other"));
+      const [options, start] = host(taker.port);
+      await using service = await connectService({ ...optionsOf(`${prefix}taker`), ...options });
+      await start(service);
+      using _scheme = registerGrpcResolver(grpc, registry);
+      const insecure = grpc.credentials.createInsecure();
+      const clientOf = (name: string, isTarget: boolean): grpc.Client => {
+        const settings = { definition: ledgerDefinition, strategy: inOrder };
+        const channelOverride = isTarget ? undefined : registry.createGrpcChannel(grpc, prefix + name, settings);
+        const client = new grpc.Client(`quorate:///${prefix}${name}`, insecure, channelOverride && { channelOverride });
+        t.after(() => client.close());
+        return client;
+      };
+      for (const name of ["killed", "alone", "taker"]) await put(name, 1, taker.address);
+      await put("killed", 0, other.address, "z");
+
+      assert.equal(await callUnary(clientOf("killed", false), "charge"), "other");
+      const { path, requestSerialize, responseDeserialize } = ledgerDefinition.chat;
+      const stream = clientOf("killed", false).makeBidiStreamRequest(path, requestSerialize, responseDeserialize);
+      stream.write("first");
+      assert.match((await once(stream, "error"))[0].details, /another service/);
+      await assert.rejects(callUnary(clientOf("alone", false), "charge"), { code: 14, details: /another service/ });
+      await assert.rejects(callUnary(clientOf("alone", true), "charge"), { code: 14 });
+      const byTarget = clientOf("killed", true);
+      // The first calls may find only the rejecting instance connected.
+      await waitFor("it connects", () => callUnary(byTarget, "charge").then(Boolean, () => false));
+      for (const _ of [1, 2, 3, 4]) assert.equal(await callUnary(byTarget, "charge"), "other");
+      assert.equal(handled, 0);
+      for (const isTarget of [false, true])
+        assert.match(await callUnary(clientOf("taker", isTarget), "charge"), /^taker/);
+    });
+  }
+
+  test("a plain registration guards its own address, but not that port of this machine", async (t) => {
+    const { prefix, registry, put, call } = await setUp(t, hosts.server);
+    using backend = await startHttp(respond("backend"));
+    await put("killed", 1, backend.address);
+    await using _remote = await registry.register({
+      service: `${prefix}remote`,
+      address: "127.0.0.2",
+      port: backend.port,
+    });
+    assert.equal(await call("killed"), "200 backend");
+    await using _own = await registry.register({ service: `${prefix}own`, address: backend.address });
+    assert.equal(await call("killed"), "200 fallback");
+  });
 
   test("two services share a server, also while one is drained", async (t) => {
     const { prefix, mailer, server, put, call } = await setUp(t, hosts.server);
@@ -187,20 +344,26 @@ eachTarget((world) => {
     });
   });
 
-  test("a lease that only new leaders extend is rejected for the first minute of a server", async (t) => {
-    const { put, call } = await setUp(t, hosts.server);
-    using backend = await startHttp(respond("backend"));
-    const clock = new VirtualClock();
-    let raftTerm = 0n;
-    // Each check finds a new leader, which has extended the lease.
-    const timeToLive = async () => ({ remainingMs: 15_000, header: { raftTerm: ++raftTerm } });
-    guardPort({ clock, lease: { timeToLive } as never }, "backend", backend, undefined);
-    await put("sidecar", 1, backend.address);
-    for (const ms of [20_000, 20_000, 19_999]) {
-      await clock.advance(ms);
-      assert.equal(await call("sidecar"), "200 fallback");
-    }
-    await clock.advance(1);
-    assert.equal(await call("sidecar"), "200 backend");
-  });
+  let raftTerm = 0n;
+  const deadLeases = {
+    "only new leaders extend": () => ({ remainingMs: 15_000, header: { raftTerm: ++raftTerm } }),
+    "is overdue": () => ({ remainingMs: 0, header: { raftTerm: 1n } }),
+  };
+
+  for (const [kind, ttlOf] of Object.entries(deadLeases)) {
+    test(`a lease that ${kind} is rejected for the first minute of a server`, async (t) => {
+      const { put, call } = await setUp(t, hosts.server);
+      using backend = await startHttp(respond("backend"));
+      const clock = new VirtualClock();
+      const client = { clock, lease: { timeToLive: async () => ttlOf() } as never, servicePrefix: "" };
+      guardPorts({ client, name: "backend", address: undefined, isServed: true }, [backend.port]);
+      await put("sidecar", 1, backend.address);
+      for (const ms of [20_000, 20_000, 19_999]) {
+        await clock.advance(ms);
+        assert.equal(await call("sidecar"), "200 fallback");
+      }
+      await clock.advance(1);
+      assert.equal(await call("sidecar"), "200 backend");
+    });
+  }
 });

@@ -315,6 +315,7 @@ eachTarget((world) => {
     let ResolverOf: ResolverClass | undefined;
     // A fake grpc-js that captures the registered resolver class.
     const experimental = {
+      ...grpc.experimental,
       registerResolver: (_: string, given: unknown): void => {
         ResolverOf = given as ResolverClass;
       },
@@ -323,12 +324,13 @@ eachTarget((world) => {
     registerGrpcResolver({ experimental, Metadata: grpc.Metadata }, registry, { keepLast: 0 });
     const told: string[] = [];
     const brief = (endpoints: unknown): string => JSON.stringify(endpoints);
+    const expectedConfig = brief({
+      loadBalancingConfig: [{ quorate_intent: { children: [{ round_robin: {} }] } }],
+      methodConfig: [],
+    });
     const asObject = {
       onSuccessfulResolution: (endpoints: unknown, config: unknown, error: unknown, selector: unknown) => {
-        assert.deepEqual(
-          [config, error, selector],
-          [{ loadBalancingConfig: [{ round_robin: {} }], methodConfig: [] }, null, null],
-        );
+        assert.deepEqual([brief(config), error, selector], [expectedConfig, null, null]);
         told.push(brief(endpoints));
       },
       onError: ({ code }: { code: number }) => told.push(`error ${code}`),
@@ -338,7 +340,7 @@ eachTarget((world) => {
       _: unknown,
       config: unknown,
     ) => {
-      assert.deepEqual(config, { ok: true, value: { loadBalancingConfig: [{ round_robin: {} }], methodConfig: [] } });
+      assert.equal(brief(config), `{"ok":true,"value":${expectedConfig}}`);
       told.push(result.ok ? brief(result.value) : `error ${result.error?.code}`);
       return true;
     };

@@ -150,7 +150,10 @@ eachTarget((world) => {
       ResolverOf = given as ResolverClass;
     };
     const registry = new Registry(cut.client, { cacheDir });
-    registerGrpcResolver({ experimental: { registerResolver }, Metadata: grpc.Metadata }, registry);
+    registerGrpcResolver(
+      { experimental: { ...grpc.experimental, registerResolver }, Metadata: grpc.Metadata },
+      registry,
+    );
     const resolver = new ResolverOf!(
       { path: service },
       {
