@@ -190,8 +190,9 @@ class CompactionChecker {
     const { backend, machine } = this.#bench;
     const rows = summaryKeys.map((key) => backend.get("meta", key)).map((row) => row && Buffer.from(row));
     for (let count = this.#random.below(10); count > 0; count--) this.#apply(this.#write());
-    if (this.#random.below(2) === 0) this.#changeUnwatched();
-    else if (this.#random.below(2) === 0) this.#compact(false);
+    const kind = this.#random.below(4);
+    if (kind < 2) this.#changeUnwatched();
+    else if (kind < 3) this.#compact(false);
     machine.mvcc.sweep(1 + this.#random.below(20));
     await backend.flush(() => {
       machine.recordPosition();
