@@ -486,7 +486,7 @@ test("client commands load no server modules, and a member loads no unused modul
   const client = await modulesOf(["--endpoints", url, "--dial-timeout=1ms", "get", "a"], dir);
   // The CLI shares four string helpers with the server. They import nothing else from it.
   const inServer =
-    /loads .*(\/lmdb\/|\/prom-client\/|\/yaml\/|\/dist\/server\/(?!cli|config|pki\/pki-paths|lib\/(byte-string|edit-distance|go-text|lossless-utf8)\.js)|\/dist\/recipes\/)/;
+    /loads .*(\/lmdb\/|\/prom-client\/|\/yaml\/|\/dist\/server\/(?!cli|config|pki\/pki-paths|lib\/(byte-string|edit-distance|escape-controls|go-text|lossless-utf8)\.js)|\/dist\/recipes\/)/;
   assert.doesNotMatch(client, inServer);
   const member = await modulesOf(flags, dir, readyText);
   assert.match(member, /loads .*\/dist\/server\/server\.js/);
