@@ -16,11 +16,13 @@ type Rule = { readonly prefix: string; readonly may: readonly string[] };
 // The first rule whose prefix matches a file lists what the file may import: path prefixes, "package:NAME",
 // "node:NAME", or "node:" for all built-in modules. A file may always import from its own module.
 const rules: readonly Rule[] = [
-  // The server shares the SDK's timers, deferred promises and JSON readers through these files.
+  // The server shares the SDK's timers, deferred promises, JSON readers and escaping through these files.
   { prefix: "server/lib/clock.ts", may: ["sdk/internal/clock.ts"] },
   { prefix: "server/lib/sleep.ts", may: ["sdk/internal/clock.ts"] },
   { prefix: "server/lib/deferred.ts", may: ["sdk/internal/abort.ts"] },
   { prefix: "server/lib/json-fields.ts", may: ["sdk/internal/json-fields.ts"] },
+  { prefix: "server/lib/escape-controls.ts", may: ["sdk/internal/escape-controls.ts"] },
+  { prefix: "server/lib/shell-quote.ts", may: ["sdk/internal/shell-quote.ts"] },
   { prefix: "server/lib/system/system-clock.ts", may: ["sdk/internal/clock.ts", "node:"] },
   {
     prefix: "server/lib/system/",

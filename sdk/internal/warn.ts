@@ -4,7 +4,7 @@ import type { EventEmitter } from "node:events";
 import type { Clock } from "../clock.ts";
 import { bigintsToStrings, InvalidArgumentError, QuorateError } from "../errors.ts";
 import type { Logger } from "../logger.ts";
-import { printable } from "./printable.ts";
+import { escapeControls } from "./escape-controls.ts";
 import { safeEmit } from "./safe-emit.ts";
 
 /** The `name` of a process warning, and the field `warning` of a log entry. docs/guide/logging.md lists them. */
@@ -30,7 +30,7 @@ export type Warn = (message: string, cause?: unknown) => void;
  */
 export function warn({ logger, emitter }: WarningSource, type: WarningType, text: string, cause?: unknown): void {
   // The text can quote a key or value that another client has written.
-  const message = printable(text);
+  const message = escapeControls(text);
   const isOurs = cause instanceof QuorateError;
   const code = isOurs && { code: cause.code };
   // The application's error is not logged itself, because its properties may hold a request with its credentials.

@@ -225,7 +225,7 @@ simulate("a warning shows the control characters of a name as text", async (worl
   }
   await sleep(40_000);
   for (const texts of [world.warnings, lines]) {
-    assert(texts.join().includes(String.raw`\x1b[2J\x0a\x9b\u202e`), texts.join());
+    assert(texts.join().includes(String.raw`\x1b[2J\x0a\u009b\u202e`), texts.join());
     assert.doesNotMatch(texts.join(), /[^ -~]/);
   }
 });
