@@ -7,10 +7,10 @@ import { isUnconfirmed, withUnknownOutcome } from "../errors.ts";
 import { retry, type WaitDeadline, waitForCluster } from "../internal/waiting.ts";
 import type { RecipeOptions } from "../options.ts";
 import { type Acquired, acquire, type Claim } from "../ownership/acquire.ts";
-import { checkedName, listContenders } from "../ownership/contenders.ts";
-import { waiterSpecOf } from "../ownership/lock-kinds.ts";
+import { checkedName, isContender, toContender } from "../ownership/contenders.ts";
+import { listContenders, waiterSpecOf } from "../ownership/lock-kinds.ts";
 import { Ownership } from "../ownership/ownership.ts";
-import { runOwning } from "../ownership/run-owning.ts";
+import { handOver, runOwning } from "../ownership/run-owning.ts";
 import { throwIfNoLease } from "../ownership/session-retry.ts";
 import { type Sessions, sessionsOf } from "../session/session-source.ts";
 import { type Leader, LeaderWatch } from "./leader-watch.ts";
@@ -135,10 +135,17 @@ export class Election {
 
   /**
    * Campaigns with `value`, which observers can read, and resolves once elected. Sessions are elected in FIFO order.
+   * Closing a service resigns the leadership.
    *
    * @throws Like {@link Lockable.acquire}.
    */
   async campaign(value: string, options: CallOptions = {}): Promise<Leadership> {
+    const leadership = await this.campaignForRecipe(value, options);
+    return handOver([leadership], leadership);
+  }
+
+  /** @internal Like {@link campaign}, for a caller that runs a callback under the leadership. */
+  async campaignForRecipe(value: string, options: CallOptions): Promise<Leadership> {
     checkType(value, "string", "value");
     checkCallOptions(options, []);
     const claim: Claim = {
@@ -164,7 +171,7 @@ export class Election {
     options: CallOptions = {},
   ): Promise<T> {
     checkType(body, "function", "callback");
-    const leadership = await this.campaign(value, options);
+    const leadership = await this.campaignForRecipe(value, options);
     return runOwning([leadership], () => body(leadership));
   }
 
@@ -177,8 +184,10 @@ export class Election {
     /** The other candidates, in the order in which they would be elected. */
     readonly candidates: readonly Leader[];
   }> {
-    const { revision, contenders } = await listContenders(this.#sessions.client, this.name, options);
-    const [leader, ...candidates] = contenders;
+    const { revision, items } = await listContenders(this.#sessions.client, this.name, options);
+    const candidates = items.filter((item) => isContender(this.name, item)).map(toContender);
+    // While another kind of lock holds the name, the first candidate waits too.
+    const leader = candidates[0]?.key === items[0]?.key ? candidates.shift() : undefined;
     return { revision, leader, candidates };
   }
 

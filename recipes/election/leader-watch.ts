@@ -4,7 +4,8 @@
 import type { Client, Watch } from "../../sdk/index.ts";
 import { yieldIfBusy } from "../../sdk/internal/time-slice.ts";
 import { RangeMirror } from "../../sdk/internal.ts";
-import { isContender, lenientText, queuePrefix, toContender } from "../ownership/contenders.ts";
+import { lenientText, queuePrefix, toContender } from "../ownership/contenders.ts";
+import { kindOf } from "../ownership/lock-kinds.ts";
 
 /** The leader of an election, or a candidate. */
 export interface Leader {
@@ -27,7 +28,8 @@ export class LeaderWatch
 {
   readonly #client: Client;
   readonly #watch: Watch<string>;
-  readonly #candidates: RangeMirror<string, Leader>;
+  /** Includes the keys of other kinds of lock, which keep the later candidates from leading. */
+  readonly #contenders: RangeMirror<string, { readonly contender: Leader; readonly isCandidate: boolean }>;
   readonly #changes: { readonly revision: bigint; readonly leader: Leader | undefined }[] = [];
   #last: Leader | undefined;
   #isFirst = true;
@@ -35,7 +37,10 @@ export class LeaderWatch
   /** @internal */
   constructor(client: Client, name: string, signal: AbortSignal | undefined) {
     this.#client = client;
-    this.#candidates = new RangeMirror((kv) => (isContender(name, kv) ? toContender(kv) : undefined));
+    this.#contenders = new RangeMirror((kv) => {
+      const kind = kindOf(name, kv);
+      return kind === undefined ? undefined : { contender: toContender(kv), isCandidate: kind === "mutex" };
+    });
     const options = { snapshot: true, codec: lenientText, acknowledge: true, signal };
     this.#watch = client.watch({ prefix: queuePrefix(name) }, options);
   }
@@ -50,7 +55,7 @@ export class LeaderWatch
     while (this.#changes.length === 0) {
       const { done, value: batch } = await this.#watch.next();
       if (done === true) return { done, value: undefined };
-      for (const revision of this.#candidates.applyByRevision(batch)) {
+      for (const revision of this.#contenders.applyByRevision(batch)) {
         this.#compare(revision);
         await yieldIfBusy(this.#client.clock);
       }
@@ -85,8 +90,11 @@ export class LeaderWatch
 
   #compare(revision: bigint): void {
     let first: Leader | undefined;
-    for (const candidate of this.#candidates.entries.values()) {
-      if (first === undefined || candidate.token < first.token) first = candidate;
+    let firstToken: bigint | undefined;
+    for (const { contender, isCandidate } of this.#contenders.entries.values()) {
+      if (firstToken !== undefined && contender.token >= firstToken) continue;
+      firstToken = contender.token;
+      first = isCandidate ? contender : undefined;
     }
     const last = this.#last;
     const isSame = first?.token === last?.token && first?.key === last?.key && first?.value === last?.value;

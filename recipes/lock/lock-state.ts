@@ -1,8 +1,8 @@
 // Lists the holders and waiters of a lock. They may be of another kind than the lock that asks, as during a deploy.
 
 import type { CallOptions, Client } from "../../sdk/index.ts";
-import { type LockContender, listQueue, queuePrefix, toContender, toLockContender } from "../ownership/contenders.ts";
-import { kindOf, type LockKind } from "../ownership/lock-kinds.ts";
+import { type LockContender, toContender, toLockContender } from "../ownership/contenders.ts";
+import { kindOf, type LockKind, listContenders } from "../ownership/lock-kinds.ts";
 import { decodeLimit } from "./permit-limit.ts";
 
 interface Entry {
@@ -24,13 +24,12 @@ export async function readLockState(
   options: CallOptions,
   permits = 1,
 ): Promise<LockState> {
-  const { revision, items } = await listQueue(client, queuePrefix(name), options);
+  const { revision, items } = await listContenders(client, name, options);
   const holders: Entry[] = [];
   const waiters: Entry[] = [];
   const kinds = new Set<LockKind>();
   for (const kv of items) {
-    const kind = kindOf(name, kv);
-    if (kind === undefined) continue;
+    const kind = kindOf(name, kv)!;
     kinds.add(kind);
     // The limits of a semaphore's contenders differ during a rolling deploy.
     const capacity = kind === "permit" ? (decodeLimit(Buffer.from(kv.value))?.permits ?? permits) : 1;

@@ -2,13 +2,12 @@
 // with the lowest create revision is the owner.
 
 import { hostname } from "node:os";
-import type { CallOptions, Client, Codec, KeyValue } from "../../sdk/index.ts";
+import type { Client, Codec, KeyValue } from "../../sdk/index.ts";
 import { InvalidArgumentError } from "../../sdk/index.ts";
 import { sharedState } from "../../sdk/internal/copies.ts";
 import { parseFields } from "../../sdk/internal/json-fields.ts";
 import { checkType } from "../../sdk/internal/options.ts";
 import { formatLeaseId } from "../../sdk/internal.ts";
-import { readFromCluster } from "../internal/waiting.ts";
 import type { KeyWithLease } from "./waiter-spec.ts";
 
 export const queuePrefix = (name: string): string => `${name}/`;
@@ -117,22 +116,6 @@ export const lenientText: Codec<string> = {
   encode: (value) => new TextEncoder().encode(value),
   decode: (stored) => decoder.decode(stored),
 };
-
-/** Lists the contenders for a name at one revision, owner first. */
-export async function listContenders(
-  client: Client,
-  name: string,
-  options: CallOptions,
-): Promise<{ readonly revision: bigint; readonly contenders: readonly Contender[] }> {
-  const { revision, items } = await listQueue(client, queuePrefix(name), options);
-  return { revision, contenders: items.filter((item) => isContender(name, item)).map(toContender) };
-}
-
-/** Lists all keys under a prefix at one revision, oldest first. */
-export const listQueue = (client: Client, prefix: string, options: CallOptions) =>
-  readFromCluster(client, `the keys under ${prefix}`, options, (signal) =>
-    client.kv.list({ prefix }, { codec: lenientText, sort: { by: "createRevision" }, signal }),
-  );
 
 /** A holder of a lock, or a waiter. */
 export interface LockContender {

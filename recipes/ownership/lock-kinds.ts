@@ -4,8 +4,9 @@
 //   <name>/holders/...         a semaphore
 //   <name>/read..., write...   a read-write lock
 
-import type { KeyRange } from "../../sdk/index.ts";
-import { contenderKey, isChildKey, isContender, isSessionKey, queuePrefix } from "./contenders.ts";
+import type { CallOptions, Client, KeyRange, KeyValue } from "../../sdk/index.ts";
+import { readFromCluster } from "../internal/waiting.ts";
+import { contenderKey, isChildKey, isContender, isSessionKey, lenientText, queuePrefix } from "./contenders.ts";
 import type { KeyWithLease, WaiterSpec, WaitQueue } from "./waiter-spec.ts";
 
 export type Side = "read" | "write";
@@ -38,6 +39,19 @@ export function isPermit(name: string, info: KeyWithLease): boolean {
 export function kindOf(name: string, info: KeyWithLease): LockKind | undefined {
   if (isContender(name, info)) return "mutex";
   return isPermit(name, info) ? "permit" : sideOf(name, info);
+}
+
+/** Lists the contenders of every kind at one revision, oldest first. */
+export async function listContenders(
+  client: Client,
+  name: string,
+  options: CallOptions,
+): Promise<{ readonly revision: bigint; readonly items: readonly KeyValue[] }> {
+  const prefix = queuePrefix(name);
+  const { revision, items } = await readFromCluster(client, `the keys under ${prefix}`, options, (signal) =>
+    client.kv.listInPages({ prefix }, { codec: lenientText, signal }, (kv) => kindOf(name, kv) !== undefined),
+  );
+  return { revision, items: items.toSorted((a, b) => Number(a.createRevision - b.createRevision)) };
 }
 
 /** Returns the queue in which every contender in `waiters` blocks, whatever its kind. */

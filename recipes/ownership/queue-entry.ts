@@ -9,9 +9,19 @@
 //   of its own requests has created. A late delete therefore matches no later entry, and no token is repeated.
 // - A waiter that gives up deletes its key, and returns only once the delete is confirmed or reported as unconfirmed.
 
-import { compare, type KeyRange, type ListResult, type Op, op, QuorateError, type Txn } from "../../sdk/index.ts";
+import {
+  compare,
+  type KeyRange,
+  type KeyValue,
+  type ListResult,
+  type Op,
+  op,
+  QuorateError,
+  type Txn,
+} from "../../sdk/index.ts";
 import { Canceler, type CancelSignal, raceAbort } from "../../sdk/internal/abort.ts";
 import { type WarningSource, warn, warnFor } from "../../sdk/internal/warn.ts";
+import { nextPageLimit, readFittingPage } from "../../sdk/internal.ts";
 import { isUnconfirmed, reasonOf, unconfirmedError } from "../errors.ts";
 import { keepTrying } from "../internal/background.ts";
 import { anySignal, awaitWatch, isRetryable, type WaitDeadline } from "../internal/waiting.ts";
@@ -310,20 +320,38 @@ export class QueueEntry {
       if (hasRoom || page.length < pageSize || last === undefined || last.createRevision <= 1n) return undefined;
       // Keys created by one transaction share a revision and can span pages, so the next page repeats that revision.
       ahead = ahead.filter(({ createRevision }) => createRevision > last.createRevision);
-      // Small pages grow too, because etcd sorts the whole range for each one.
+      // The server sorts the whole range for each page, so pages grow, and fastest among data.
+      const growth = page.some((info) => queue.isWaiter(info)) ? 2 : dataPageGrowth;
       const pageBytes = page.reduce((sum, { keyBytes, value }) => sum + keyBytes.length + value.length, 0);
-      if (page[0]?.createRevision === last.createRevision || pageBytes < smallPageBytes) pageSize *= 2;
-      pageSize = Math.max(pageSize, lookBack(queue));
-      // Reading at the current revision is safe: older keys can be deleted, but no new key can have an older create
-      // revision.
-      const further = this.session.client
-        .txn()
-        .if(this.isOwn())
-        .then(readWaiters(queue, pageSize, last.createRevision));
-      const result = await retryInSession(this.session, deadline, (signal) => further.commit({ signal }));
-      if (!result.succeeded) throw this.#removedError();
-      page = result.responses[0].items;
+      const isOneRevision = page[0]?.createRevision === last.createRevision;
+      const minSize = isOneRevision ? 2 * pageSize : lookBack(queue);
+      const wanted = Math.max(minSize, nextPageLimit(pageSize, pageBytes, growth));
+      const older = await readFittingPage(wanted, (limit) =>
+        this.#readOlder(queue, limit, last.createRevision, deadline),
+      );
+      if (isOneRevision && older.limit <= pageSize) {
+        // No page that fits gets past this revision, so this read reports that its response is too large.
+        [page, pageSize] = [await this.#readOlder(queue, minSize, last.createRevision, deadline), minSize];
+      } else [page, pageSize] = [older.page, older.limit];
     }
+  }
+
+  /**
+   * Reading at the current revision is safe: older keys can be deleted, but no new key can have an older create revision.
+   */
+  async #readOlder(
+    queue: WaitQueue,
+    limit: number,
+    maxCreateRevision: bigint,
+    deadline: WaitDeadline,
+  ): Promise<readonly KeyValue<Uint8Array>[]> {
+    const read = this.session.client
+      .txn()
+      .if(this.isOwn())
+      .then(readWaiters(queue, limit, maxCreateRevision));
+    const result = await retryInSession(this.session, deadline, (signal) => read.commit({ signal }));
+    if (!result.succeeded) throw this.#removedError();
+    return result.responses[0].items;
   }
 
   // --- leaving ---
@@ -443,7 +471,7 @@ async function waitInMember<Ops extends readonly Op<unknown>[]>(read: Txn<Ops>, 
 
 /** Well above the member's limit for the wait. A watch leaves a member that cannot respond sooner than a call does. */
 const waitingReadTimeoutMs = 2000;
-const smallPageBytes = 64 * 1024;
+const dataPageGrowth = 8;
 const newestFirst = { by: "createRevision", order: "descending" } as const;
 
 /** Reads up to `limit` keys, newest first. Only a full read returns the leases that identify waiters. */
@@ -465,8 +493,9 @@ const maxWarned = 100;
 function warnOfData(client: WarningSource, place: WaiterSpec, queue: WaitQueue, keys: readonly KeyWithLease[]): void {
   const { name, key } = place;
   const { isWaiter } = queue;
-  // Other clients do not read the ranges of other kinds.
-  const data = keys.find((info) => info.leaseId === 0n && (queue === place.queue || isWaiter(info)));
+  // Other clients do not read the ranges of other kinds, so data there matters only if it costs further pages.
+  const isOwnQueue = queue === place.queue;
+  const data = keys.find((info) => info.leaseId === 0n && (isOwnQueue || isWaiter(info) || keys.length > minLookBack));
   if (data === undefined || warned.has(name) || warned.size >= maxWarned) return;
   warned.add(name);
   if (isWaiter(data)) {
@@ -474,7 +503,8 @@ function warnOfData(client: WarningSource, place: WaiterSpec, queue: WaitQueue, 
     warn(client, "QuorateLockWarning", `${cause}. Delete the key if its holder is no longer running.`);
     return;
   }
-  const text = `${data.key} is stored under the prefix of lock ${name} (${key}) and blocks etcdctl and Go clients forever. `;
+  const effect = isOwnQueue ? "blocks etcdctl and Go clients forever" : "slows down every acquisition";
+  const text = `${data.key} is stored under the prefix of lock ${name} (${key}) and ${effect}. `;
   warn(client, "QuorateLockWarning", `${text}Use separate prefixes for data and for locks or elections.`);
 }
 

@@ -8,6 +8,8 @@ export interface Hold {
   /** For messages, such as `lock locks/report`. */
   readonly label: string;
   readonly leaseId: bigint;
+  /** Whether it begins work of its own, like a queue item. A lock may be what the code of another hold needs. */
+  readonly isNewWork?: boolean;
   /** Aborts its signal. It stays held. */
   interrupt(reason: Error): void;
 }

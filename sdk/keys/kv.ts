@@ -183,17 +183,23 @@ export class Kv {
     }
   }
 
-  /** @internal Reads the first `limit` keys of a range, in as many requests as the size of their values needs. */
+  /**
+   * @internal Reads a range, or its first `limit` keys, in as many requests as the size of their values needs. Returns
+   * those that pass `filter`.
+   */
   async listInPages<T>(
     keys: KeyRange,
-    options: { readonly limit: number } & CallOptions & WithCodec<T>,
-  ): Promise<readonly KeyValue<T>[]> {
+    options: { readonly limit?: number } & CallOptions & WithCodec<T>,
+    filter: (item: KeyValue<T>) => boolean = () => true,
+  ): Promise<{ readonly revision: bigint; readonly items: readonly KeyValue<T>[] }> {
     const context = readContext(options.codec, this.#context);
     const items: KeyValue<T>[] = [];
+    let revision = 0n;
     for await (const page of pagesOf(this.#invoker, keys, this.#context, options)) {
-      items.push(...(await toKeyValues(page.kvs, context)));
+      revision = page.revision;
+      items.push(...(await toKeyValues(page.kvs, context)).filter(filter));
     }
-    return items;
+    return { revision, items };
   }
 
   /** Writes one key. Without `leaseId` or `keepLease`, the key is detached from its lease. */

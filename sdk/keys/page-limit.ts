@@ -26,5 +26,5 @@ export async function readFittingPage<T>(
 }
 
 /** Returns the limit of the next page, given that of a full page and its size. */
-export const nextPageLimit = (limit: number, pageBytes: number): number =>
-  Math.max(1, Math.min(2 * limit, maxPageKeys, Math.floor((limit * targetPageBytes) / (pageBytes + 1))));
+export const nextPageLimit = (limit: number, pageBytes: number, growth = 2): number =>
+  Math.max(1, Math.min(growth * limit, maxPageKeys, Math.floor((limit * targetPageBytes) / (pageBytes + 1))));

@@ -163,7 +163,7 @@ export class Singleton
       try {
         this.#report("waiting");
         const value = describeHolder(this.#client, this.#label, this.#scheduler?.details ?? { singleton: true });
-        const leadership = await this.#election.campaign(value, { signal });
+        const leadership = await this.#election.campaignForRecipe(value, { signal });
         const wasAborted = await this.#lead(leadership);
         failures = 0;
         // A schedule that has handed over rejoins at once, because the next leader counts the candidates.

@@ -27,7 +27,7 @@ export async function readDeadLetters(
   limit: number,
   signal: AbortSignal,
 ): Promise<readonly StoredDeadLetter[]> {
-  const items = await client.kv.listInPages({ prefix: layout.deadLetters }, { limit, codec: bytesCodec, signal });
+  const { items } = await client.kv.listInPages({ prefix: layout.deadLetters }, { limit, codec: bytesCodec, signal });
   const found = items.flatMap((kv) => {
     const record = layout.recordOf(kv);
     return record === undefined ? [] : [{ record, value: kv.value, reasonKey: layout.reasonKey(record) }];

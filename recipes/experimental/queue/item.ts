@@ -218,7 +218,7 @@ export class QueueItem<T = string> implements AsyncDisposable {
   hold(): void {
     const { session } = this.#claim;
     const interrupt = (reason: Error): void => this.abort(reason);
-    const end = session.client.work.hold({ label: this.#subject, leaseId: session.id, interrupt });
+    const end = session.client.work.hold({ label: this.#subject, leaseId: session.id, isNewWork: true, interrupt });
     const stopListening = onAbort(session.ended, end);
     this.#endHold = () => {
       stopListening();

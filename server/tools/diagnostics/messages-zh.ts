@@ -19,6 +19,7 @@ export const messagesZh = {
   "lock.none": "锁 {name} 无人持有，也无人等待。",
   "lock.readWrite": "{name} 是读写锁。正在读：{readers}，正在写：{writers}，等待中：{waiters}。",
   "lock.semaphore": "{name} 是信号量。已占用：{taken}/{permits}，等待中：{waiters}。",
+  "lock.mixed": "{name} 被用作多种锁，它们彼此互斥。",
   "lock.held": "{who} 持有 {name}，隔离令牌不小于 {token}。",
   "lock.heldSince": "{who} 持有 {name}，隔离令牌不小于 {token}。它于 {askedSeconds}前发出请求。",
   "holder.lease": "其租约 {lease} 还剩 {leftSeconds}（共 {ttlSeconds}），只要持有者存活就会续期。",

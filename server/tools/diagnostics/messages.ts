@@ -19,6 +19,7 @@ export const texts = {
   "lock.none": "Lock {name} has no holder and no waiters.",
   "lock.readWrite": "{name} is a read-write lock. Readers: {readers}, writers: {writers}, waiters: {waiters}.",
   "lock.semaphore": "{name} is a semaphore. Permits in use: {taken} of {permits}, waiters: {waiters}.",
+  "lock.mixed": "{name} is used as several kinds of lock, which exclude each other.",
   "lock.held": "{who} holds {name} with fencing token {token} or higher.",
   "lock.heldSince": "{who} holds {name} with fencing token {token} or higher, requested {askedSeconds} ago.",
   "holder.lease": "Its lease {lease} expires in {leftSeconds} unless it is renewed (TTL {ttlSeconds}).",

@@ -111,3 +111,18 @@ simulate("a candidate waits for a lock of its name", async (world) => {
     await assert.rejects(new Election(other, "lock").campaign("other", { timeout: "1s" }), { code: "TIMEOUT" });
   }
 });
+
+simulate("a candidate that waits for a shared or write lock is not reported as the leader", async (world) => {
+  const [client, election] = [await world.connect(), new Election(await world.connect(), "lock")];
+  for (const create of [kinds.read, kinds.write, kinds.semaphore]) {
+    const held = await create(client, "lock").acquire();
+    const campaign = election.campaign("waiting");
+    await sleep(100);
+    await using changes = election.observe();
+    const { leader, candidates } = await election.inspect();
+    assert.deepEqual([leader, candidates.length, (await changes.next()).value?.leader], [undefined, 1, undefined]);
+    await held.release();
+    await using _leadership = await campaign;
+    assert.equal((await changes.next()).value?.leader?.value, "waiting");
+  }
+});

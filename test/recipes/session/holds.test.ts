@@ -74,7 +74,10 @@ eachTarget((world) => {
       const quorate = await service({ gracePeriod: 50 });
       const held = (await hold(quorate.client, name))!;
       const count = await leasedKeys(observer, name);
-      const closing = assert.rejects(quorate.close(), { code: "SHUTDOWN_INCOMPLETE", message: new RegExp(name) });
+      const closing = assert.rejects(quorate.close(), {
+        code: "SHUTDOWN_INCOMPLETE",
+        message: new RegExp(`${name}.*release each lock`),
+      });
       await waitFor("its signal aborts", () => held.signal.aborted);
       if (kind === "acquire") await closing;
       await roundTrips(observer, `${name}-other`);
@@ -93,6 +96,8 @@ eachTarget((world) => {
     await roundTrips(observer, `${prefix}other`);
     assert.equal(await mutex("callback").runExclusive(() => "ran"), "ran");
     const late = await mutex("late").acquire();
+    await assert.rejects(holds["queue item"]!(quorate.client, `${prefix}new work`), { code: "CLOSED" });
+    await assert.rejects(new Election(quorate.client, `${prefix}election`).campaign("me"), { code: "CLOSED" });
     await early.release();
     for (const [kind, hold] of Object.entries(holds)) {
       await assert.rejects(hold(quorate.client, `${prefix}refused/${kind}`), { code: "CLOSED" }, kind);
@@ -118,6 +123,17 @@ eachTarget((world) => {
     assert(leadership.signal.aborted);
     assert.equal((await set)[0].status, "rejected");
     assert.equal(await leasedKeys(observer, prefix), 1);
+  });
+
+  test("closing a service resigns a leadership before it waits for what the leader holds", async () => {
+    const [observer, prefix, quorate] = [await world.connect(), world.prefix(), await service()];
+    const leadership = await new Election(quorate.client, `${prefix}election`).campaign("me");
+    const lock = await new Mutex(quorate.client, `${prefix}lock`).acquire();
+    const closing = quorate.close();
+    await new Election(observer, `${prefix}election`).campaign("next", { timeout: "30s" });
+    assert.deepEqual([leadership.signal.aborted, lock.signal.aborted, await isSettled(closing)], [true, false, false]);
+    await lock.release();
+    await closing;
   });
 
   test("after 5 s, a shutdown names the holds that are left", async (t) => {

@@ -1,7 +1,7 @@
 // Every read in pages adapts to values that make a full page larger than a response may be.
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { Queue, Topic } from "../../../recipes/index.ts";
+import { Mutex, Queue, ReadWriteLock, Semaphore, Topic } from "../../../recipes/index.ts";
 import type { Client } from "../../../sdk/index.ts";
 import { connect } from "../../../sdk/index.ts";
 import { quorateTarget } from "../../support/server-under-test.ts";
@@ -61,6 +61,20 @@ eachTarget(
       await Promise.all(items.map((item) => item.fail("no")));
       const letters = await queue.deadLetters.list();
       assert.deepEqual(letters.map(({ value }) => value).sort(), values.toSorted());
+    });
+
+    test("each kind of lock finds its holder behind large values under its name", async () => {
+      const [client, name] = [await world.connect({ maxReceiveBytes }), `${world.prefix()}lock`];
+      const mutex = new Mutex(await world.connect(), name);
+      const held = await mutex.acquire();
+      await store(client, `${name}/0`, values);
+      await store(client, `${name}/1`, valuesOf(Array(100).fill(1)));
+      const semaphore = new Semaphore(client, name, { permits: 2 });
+      const locks = [new Mutex(client, name), new ReadWriteLock(client, name).read, semaphore];
+      for (const lock of locks) assert.equal(await lock.tryAcquire(), undefined);
+      assert.equal((await semaphore.inspect()).holders[0]?.key, held.key);
+      await held.release();
+      for (const lock of locks) await (await lock.acquire()).release();
     });
 
     test("a value that fits no page is an error", async () => {

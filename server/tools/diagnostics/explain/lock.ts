@@ -1,5 +1,6 @@
 // Explains a mutex, read-write lock or semaphore. The key layout determines the type.
 import { ReadWriteLock, Semaphore } from "../../../../recipes/index.ts";
+import { contenderOf, readLockState } from "../../../../recipes/lock/lock-state.ts";
 import { decodeLimit, decodeSharedLimit, sharedLimitKey } from "../../../../recipes/lock/permit-limit.ts";
 import { isContender, jobOf, type LockContender, toLockContender } from "../../../../recipes/ownership/contenders.ts";
 import { isPermit, kindOf, sideOf } from "../../../../recipes/ownership/lock-kinds.ts";
@@ -41,6 +42,7 @@ export async function explainLock(context: ExplainContext): Promise<Explanation 
   const below = await readKeysBelow(context, prefix);
   const { keys } = below;
   const queue =
+    (await readMixed(context, keys)) ??
     (await readSemaphore(context, keys)) ??
     (await readReadWriteLock(context, keys)) ??
     (await readMutex(context, below));
@@ -85,6 +87,22 @@ export async function explainLock(context: ExplainContext): Promise<Explanation 
 }
 
 const isOfLock = (name: string, info: KeyWithLease): boolean => kindOf(name, info) !== undefined;
+
+/** During a deploy that changes the type, the counts of no single type would explain who waits. */
+async function readMixed(
+  { client, name, signal }: ExplainContext,
+  keys: readonly KeyWithLease[],
+): Promise<Queue | undefined> {
+  const types = new Set(keys.flatMap((info) => kindOf(name, info)?.replace("write", "read") ?? []));
+  if (types.size < 2) return undefined;
+  const { holders, waiters } = await readLockState(client, name, { signal });
+  return {
+    holders: holders.map(contenderOf),
+    waiters: waiters.map(contenderOf),
+    kind: [finding("note", "lock.mixed", { name })],
+    isIn: (_, ahead) => ahead.length === 0,
+  };
+}
 
 async function readMutex(context: ExplainContext, below: KeysBelow): Promise<Queue | undefined> {
   const contenders = await readWaitQueue(context, below);

@@ -82,7 +82,16 @@ eachServer((world) => {
     const permit = await exports.acquire();
     const semaphore = await explain(client, "lock", `${prefix}exports`);
     assert.deepEqual(semaphore.findings[0]?.values, { name: `${prefix}exports`, taken: 1, permits: 2, waiters: 0 });
+
+    const exclusive = new Mutex(client, `${prefix}exports`, { session }).acquire();
+    await untilInLine(client, `${prefix}exports/`, 2);
+    const mixed = await explain(client, "lock", `${prefix}exports`);
+    assert.deepEqual(
+      mixed.findings.map(({ code }) => code).filter((code) => /mixed|semaphore|held|waiting/.test(code)),
+      ["lock.mixed", "lock.heldSince", "lock.waitingSince"],
+    );
     await permit.release();
+    await (await exclusive).release();
   });
 
   test("recognizes the same keys of a read-write lock as the lock itself", async () => {
