@@ -31,13 +31,22 @@ function withoutSecrets(value: unknown, mask: (text: string) => string, depth: n
   const printed = inspect(value, { maxStringLength: null });
   let isSafe = mask(printed) === printed;
   for (const name of new Set(["name", "message", "stack", ...Reflect.ownKeys(value)])) {
-    const original: unknown = Reflect.get(value, name);
+    const original = readProperty(value, name);
     const safe = withoutSecrets(original, mask, depth - 1);
     isSafe &&= Object.is(safe, original);
     const enumerable = Object.prototype.propertyIsEnumerable.call(value, name);
     if (safe !== undefined) Object.defineProperty(copy, name, { value: safe, enumerable, writable: true });
   }
   return isSafe ? value : copy;
+}
+
+/** The error of a getter stands for its value, so that it does not replace the failure of `apply`. */
+function readProperty(error: Error, name: string | symbol): unknown {
+  try {
+    return Reflect.get(error, name);
+  } catch (thrown) {
+    return thrown;
+  }
 }
 
 /** Returns the error of `loadConfig` if the sources have failed with `error`, and then `substitute` with `failure`. */

@@ -5,7 +5,7 @@ import { InvalidArgumentError } from "../../../sdk/index.ts";
 import type { ConfigIssue } from "../../config/config-error.ts";
 import type { ConfigDifference } from "../../config/config-options.ts";
 import { patternAsPath } from "../../config/config-path.ts";
-import type { SourceProblem } from "../../config/config-sources.ts";
+import { hasValue, type SourceProblem } from "../../config/config-sources.ts";
 import {
   type ConfigTree,
   differenceAt,
@@ -264,7 +264,13 @@ export async function validateDraft(context: DraftContext, draft: Draft): Promis
     draft.hidden,
     draft.additions,
   );
-  return { objections: [...draft.objections, ...objections], warnings };
+  return { objections: [...draft.objections, ...emptinessIssues(draft.values), ...objections], warnings };
+}
+
+function emptinessIssues(values: ConfigTree): ConfigIssue[] {
+  if (hasValue(values)) return [];
+  const message = "the release has no settings, which instances reject unless their source has `required: false`";
+  return [{ path: "", message: `${message}; keep a setting, or use force` }];
 }
 
 /** Returns the fields of the release that `draft` becomes. */

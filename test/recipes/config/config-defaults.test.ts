@@ -155,6 +155,8 @@ test("the cause of a failed apply holds no secret, wherever the thrown error has
     assert.deepEqual([wrapped.message, (wrapped.cause as { code: string }).code], ["no pool", "ECONNREFUSED"]);
     assert.equal(((await causeOf(new AggregateError([thrown]))) as AggregateError).errors.length, 1);
   }
+  const withGetter = Object.defineProperty(refused(), "input", { get: () => assert.fail(secret) });
+  assert.equal(((await causeOf(withGetter)) as { code: string }).code, "ECONNREFUSED");
   assert.equal(await causeOf(`wrong ${secret}`), "wrong ***");
   const harmless = new AggregateError([refused()], "no pool", { cause: refused() });
   assert.equal(await causeOf(harmless), harmless);

@@ -306,7 +306,10 @@ eachTarget((world) => {
       .txn()
       .then(...puts)
       .commit();
-    await untilReported(client, name, { code: "invalid", settings: [inPrefix("binary", "binary")] });
+    await untilReported(client, name, {
+      code: "invalid",
+      settings: Object.keys(tooDeep).map((key) => inPrefix(key, key)),
+    });
     for (const key of Object.keys(tooDeep)) await client.kv.delete(prefix + key);
     await untilReported(client, name, undefined);
     await client.kv.delete(`${prefix}price`);

@@ -51,6 +51,13 @@ eachServer(
       assert.equal((await shop.publish(grown)).state, "unchanged");
     });
 
+    test("a release without settings is published only by force", async () => {
+      const { shop } = await setUp();
+      await shop.publish({ db: "production" });
+      for (const values of [{}, { db: {} }]) await assertFails(shop.publish(values), "CONFIG_INVALID", /no settings/);
+      assert.equal((await shop.publish({}, { force: true })).version, 2);
+    });
+
     test("a placeholder that stands for no secret is published only by force", async () => {
       const { shop } = await setUp([generateEncryptionKey()]);
       await shop.publish({ db: { password: "hunter2" } }, { secrets: ["db.password"] });
