@@ -18,6 +18,8 @@ export interface LocalSpaceOptions {
 }
 
 const checkIntervalMs = 500;
+/** The newest backups are kept up to this size. Deleting them would gain next to nothing, and the reserve of a full disk is far larger. */
+const keptBytes = 16 * 2 ** 20;
 
 export class LocalSpace {
   readonly #options: LocalSpaceOptions;
@@ -64,7 +66,7 @@ export class LocalSpace {
         const missingBytes = existsSync(location.url) ? -spareBytes() : 0;
         if (missingBytes > 0) {
           const { older, latest } = await this.#list(signal);
-          this.#yieldedCount += await this.#release([...older, ...latest], missingBytes, signal);
+          this.#yieldedCount += await this.#release(withoutKept([...older, ...latest]), missingBytes, signal);
         }
       } catch (cause) {
         const error = (cause as Error).message;
@@ -106,4 +108,10 @@ export class LocalSpace {
   close(): void {
     this.#closed.abort();
   }
+}
+
+/** Leaves out the last of `backups` that fit into {@link keptBytes}. */
+function withoutKept(backups: readonly StoredBackup[]): readonly StoredBackup[] {
+  let bytes = 0;
+  return backups.slice(0, backups.findLastIndex(({ sizeBytes }) => (bytes += sizeBytes) > keptBytes) + 1);
 }

@@ -42,6 +42,8 @@ export interface ImportOptions {
 /** A summary of the imported state. */
 export interface ImportResult {
   readonly revision: number;
+  /** The number of keys that exist after the import. */
+  readonly keyCount: number;
   readonly isAuthEnabled: boolean;
   /** The imported users, in the order of their names. */
   readonly users: readonly { readonly name: string; readonly roles: readonly string[] }[];
@@ -124,7 +126,8 @@ export async function importSnapshot(
   await backend.flush(() => undefined);
   const alarmCount = [...file.rows("alarm")].length;
   const leaseCounts = { revokedLeaseCount: sessions.length, keptLeaseCount: leases.size };
-  return { revision, ...auth, alarmCount, ...leaseCounts, maxLockTtlMs };
+  const keyCount = backend.rowCount("current") + backend.rowCount("longCurrent");
+  return { revision, keyCount, ...auth, alarmCount, ...leaseCounts, maxLockTtlMs };
 }
 
 async function yieldTurn({ clock, signal }: ImportOptions): Promise<void> {

@@ -130,9 +130,10 @@ function checkEmpty(flag: string, dir: string, ignored: readonly string[]): void
     throw new RestoreError(`${flag} "${dir}" not empty or could not be read`, { cause });
   }
   if (names.some((name) => !ignored.includes(name))) {
-    throw new RestoreError(
-      `${flag} "${dir}" not empty or could not be read; choose a directory that does not exist yet`,
-    );
+    const remedy = names.includes(localBackupsName)
+      ? `stop its member, and move everything but ${localBackupsName} out of it`
+      : "choose a directory that does not exist yet";
+    throw new RestoreError(`${flag} "${dir}" not empty or could not be read; ${remedy}`);
   }
 }
 

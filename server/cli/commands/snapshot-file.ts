@@ -121,7 +121,8 @@ const restore: Command = {
       });
       progress.clear();
       context.warn(`Restored ${source.url} at revision ${result.revision} into ${member.dataDir}.`);
-      context.warn(describeAge(source, systemClock.wallMs()));
+      const keys = `${result.keyCount} ${result.keyCount === 1 ? "key" : "keys"}`;
+      context.warn(`${describeAge(source, systemClock.wallMs())} The restored store has ${keys}.`);
       await printNextSteps(context, member, result, recovery !== undefined);
     } catch (cause) {
       progress.clear();

@@ -84,7 +84,7 @@ test("each member has private backups, which survive a repair and restore in pla
   assert.equal(backupsOf(damaged)[0], before[0]);
 });
 
-test("backups give way to the store, the latest last, and doctor reports when none fits", async (t) => {
+test("backups give way to the store, except small ones, and doctor reports when none fits", async (t) => {
   await using cluster = new ManagedCluster();
   const node = await cluster.start(await cluster.define("init", "--backup-interval=2s", "--max-backups=100"));
   await untilBackup(node);
@@ -109,12 +109,17 @@ test("backups give way to the store, the latest last, and doctor reports when no
   assert.deepEqual(backupsOf(node).slice(0, 3), [old[1], old[2], first]);
 
   unusedBytes = 300 * mebibyte;
-  await waitFor("all backups are deleted", () => backupsOf(node).length === 0);
+  await waitFor("the large backups are deleted", () => backupsOf(node)[0] === first);
   await waitFor("doctor reports it", async () =>
     (await findingsOf(node)).some(({ code }) => code === "backup.failing"),
   );
   assert(cluster.log.some((line) => /failed to save backup.*the data volume needs/.test(line)));
   await asRoot(node, "put", "key", "value");
+  assert.equal(backupsOf(node)[0], first);
+
+  const latest = backupsOf(node).at(-1)!;
+  truncateSync(join(dirOf(node), latest), 20 * mebibyte);
+  await waitFor("all backups are deleted", () => backupsOf(node).length === 0);
 
   unusedBytes = 4000 * mebibyte;
   await untilBackup(node);

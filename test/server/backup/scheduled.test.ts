@@ -185,7 +185,7 @@ test("every member's own directory has the recent backups, whoever leads", async
   );
   for (const dir of dirs) {
     const { stderr } = await runInProcess(["snapshot", "restore", dir, "--exact", `--data-dir=${tempDir(t)}/data`]);
-    assert.match(stderr, /at revision 4 into .*\nThe backup was saved \S+ ago, at /);
+    assert.match(stderr, /at revision 4 into .*\nThe backup was saved \S+ ago, at .* has 3 keys\./);
   }
 });
 
