@@ -45,6 +45,8 @@ test("filters match as in Consul", () => {
     ["not not Service.Port == 8080", true],
     ["Service.ID matches `^web-\\d{1,3}$`", true],
     ["Service.ID matches `^eb`", false],
+    ["Service.ID matches `^(?P<name>web|api)(?:-)(\\d)$`", true],
+    ["Service.ID matches `[(]`", false],
     ["Service.ID not matches `^eb`", true],
     ["Service.ID matches `(?i)^WEB\\W`", true],
     ["Service.Meta.nobody matches `.*`", false],
@@ -56,6 +58,14 @@ test("filters match as in Consul", () => {
 test("a regular expression does not backtrack", () => {
   const filter = parseFilter("Service.ID matches `^(a+)+$`", sample);
   assert(!filter({ Service: { ID: `${"a".repeat(1000)}b` } }));
+});
+
+test("the work of regular expressions is bounded for a request, and a repeated text costs nothing", () => {
+  const filter = parseFilter(`Service.ID matches "b${"a?".repeat(500)}"`, sample);
+  const passes = (index: number): boolean => filter({ Service: { ID: `${index}`.padEnd(500, "c") } });
+  for (let count = 0; count < 1000; count++) assert(!passes(0));
+  assert.throws(() => Array.from({ length: 200 }, (_, index) => passes(index)), /too long for this many values/);
+  assert(!parseFilter("Service.ID matches `[(]`", sample)({ Service: { ID: "?:" } }));
 });
 
 test("a filter may have a term for each of hundreds of services, as Dapr's has", () => {

@@ -11,6 +11,8 @@ export type Filter = (record: object) => boolean;
 const maxOperators = 500;
 /** Bounds the work of all regular expressions for each character of a record. */
 const maxPatternCost = 1024;
+/** Bounds their work for all texts that a request meets, because the server does nothing else meanwhile. */
+const maxMatchingCost = 20_000_000;
 /** In a sample, the field that stands for every key of a map. */
 export const anyKey = "<any>";
 const tokens = /\s*(?:([A-Za-z][\w/]*|-?\d+(?:\.\d+)?)|("(?:[^"\\]|\\.)*"|`[^`]*`)|(==|!=|[().[\]]))/y;
@@ -21,7 +23,7 @@ type Token = { readonly kind: "word" | "text" | "sign"; readonly text: string };
 type Path = readonly string[];
 
 /**
- * Compiles a filter expression.
+ * Compiles a filter expression. The filter throws an `HttpError` if its regular expressions need too much work.
  *
  * @param sample A record with every valid field. Other selectors are rejected, so that a typo is an error and not an
  *   empty result. An empty object is a map of strings, and a list of objects has one element. A field that a record omits has the
@@ -37,6 +39,7 @@ class Parser {
   #at = 0;
   #operators = 0;
   #patternCost = 0;
+  #matchingCost = 0;
 
   constructor(expression: string, sample: object) {
     this.#tokens = tokensOf(expression);
@@ -118,11 +121,25 @@ class Parser {
     this.#patternCost += costOf(pattern);
     if (this.#patternCost > maxPatternCost) throw rejection("the regular expressions are too long");
     try {
-      const matches = compileGoRegExp(pattern);
+      const matches = this.#withinBudget(compileGoRegExp(pattern), costOf(pattern));
       return this.#over(path, (value) => matches(String(value)) !== isNegated, isNegated);
     } catch (error) {
       throw error instanceof SyntaxError ? rejection(error.message) : error;
     }
+  }
+
+  /** Each text costs only once, because most instances of a service have the same values. */
+  #withinBudget(matches: (text: string) => boolean, costPerCharacter: number): (text: string) => boolean {
+    const results = new Map<string, boolean>();
+    return (text) => {
+      if (!results.has(text)) {
+        this.#matchingCost += costPerCharacter * text.length;
+        if (this.#matchingCost > maxMatchingCost)
+          throw rejection("the regular expressions are too long for this many values; shorten them, or use `==`");
+        results.set(text, matches(text));
+      }
+      return results.get(text)!;
+    };
   }
 
   /**

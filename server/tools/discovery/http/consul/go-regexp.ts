@@ -14,8 +14,12 @@ export const costOf = (pattern: string): number => pattern.length * (pattern.inc
 export function compileGoRegExp(pattern: string): (text: string) => boolean {
   // The engine has no flag for this, so both sides are converted to lower case.
   const ignoresCase = pattern.startsWith("(?i)");
-  const source = pattern.slice(ignoresCase ? 4 : 0).replace(/\\.|\[:|\[\^?\]|./gsu, (token) => {
+  let isInClass = false;
+  const source = pattern.slice(ignoresCase ? 4 : 0).replace(/\\.|\[:|\[\^?\]|\(\?(?:P?<\w+>)?|./gsu, (token) => {
     if (foreignSyntax.test(token)) throw new SyntaxError(`${token} is not supported`);
+    if (token === "[" || token === "]") isInClass = token === "[";
+    // The engine copies all captures at every step, and nothing reads them.
+    if (!isInClass && token.startsWith("(") && token !== "(?") return "(?:";
     return ignoresCase && !token.startsWith("\\") ? token.toLowerCase() : token;
   });
   // This only makes the flag `l` available.
