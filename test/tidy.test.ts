@@ -175,6 +175,7 @@ const rules: readonly Rule[] = [
     prefix: "server/services/",
     may: [
       "sdk/internal/loopback.ts",
+      "sdk/internal/redact-url.ts",
       "server/services/",
       "server/core/replica/",
       "server/core/watch/",

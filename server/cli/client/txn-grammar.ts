@@ -95,7 +95,10 @@ export function isOpen(line: string): boolean {
   return quote === '"';
 }
 
-/** @throws CommandError for an unclosed quote or an invalid escape sequence. */
+/** Far more than the arguments of any request. Parsing them takes long. */
+const maxWords = 1000;
+
+/** @throws CommandError for an unclosed quote, an invalid escape sequence, or too many words. */
 export function splitWords(line: string): string[] {
   const words: string[] = [];
   let word: string | undefined;
@@ -111,7 +114,10 @@ export function splitWords(line: string): string[] {
       word = (word ?? "") + line.slice(at + 1, end);
       at = end + 1;
     } else if (/\s/.test(letter)) {
-      if (word !== undefined) words.push(word);
+      if (word !== undefined && words.push(word) > maxWords)
+        throw invalid(
+          `failed to parse a request: it exceeds the limit of ${maxWords} words; quote a value with spaces`,
+        );
       word = undefined;
       at += 1;
     } else {

@@ -33,5 +33,8 @@ async function run(context: CommandContext): Promise<void> {
     skipMessages(client, { topic, reader, position }, deadline),
   );
   const text = `Reader ${reader} of topic ${topic} skips ${skipped} ${skipped === 1 ? "message" : "messages"}.`;
-  await print(context, { topic, reader, skipped }, () => lines([text]));
+  const hint =
+    "None of its messages has expired. To skip an invalid one, pass --message with the position in its error.";
+  const needsHint = skipped === 0 && position === undefined;
+  await print(context, { topic, reader, skipped }, () => lines(needsHint ? [text, hint] : [text]));
 }

@@ -1,5 +1,5 @@
 // Output of the commands that etcdctl does not have: text and tables on a terminal, JSON otherwise.
-import { escapeControls } from "../../lib/escape-controls.ts";
+import { escapeControls, escapeControlsInLines } from "../../lib/escape-controls.ts";
 import { CommandError, exitStatus } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";
 import { drawTable } from "./table.ts";
@@ -19,7 +19,7 @@ export function isJsonOutput(context: CommandContext): boolean {
 
 /** Prints `value` as JSON, or the result of `toText`. */
 export const print = (context: CommandContext, value: unknown, toText: () => string): Promise<void> =>
-  context.out.write(isJsonOutput(context) ? `${JSON.stringify(value, null, 2)}\n` : toText());
+  context.out.write(isJsonOutput(context) ? `${escapeControlsInLines(JSON.stringify(value, null, 2))}\n` : toText());
 
 export { escapeControls };
 

@@ -1,6 +1,7 @@
 // Selects the fields of a request that may be logged. It is an allowlist by field name, so that a new RPC is audited
 // without further code and a new secret is not.
 
+import { redactUrl } from "../../../sdk/internal/redact-url.ts";
 import { type Detail, describeCommand, describeKey, hex, maxLoggedBytes } from "../../core/replica/describe-command.ts";
 import type { Operation } from "../../core/state/command.ts";
 import { byteStringFrom } from "../../lib/byte-string.ts";
@@ -85,7 +86,11 @@ export function requestFieldsOf(request: unknown, detail: Detail = "brief"): Log
 function loggedValue(name: string, value: unknown, detail: Detail): unknown {
   const isBrief = detail === "brief";
   const maxLength = maxLoggedBytes[detail];
-  if (typeof value === "string") return value.length > maxLength ? `${value.slice(0, maxLength)}…` : value;
+  if (typeof value === "string") {
+    // A rejected URL may have a password.
+    const text = name === "peerURLs" ? redactUrl(value) : value;
+    return text.length > maxLength ? `${text.slice(0, maxLength)}…` : text;
+  }
   if (typeof value === "bigint") return idFields.has(name) ? hex(value) : value.toString();
   if (typeof value === "number") return enumNames[name]?.[value] ?? value;
   if (Array.isArray(value))

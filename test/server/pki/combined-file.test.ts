@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import fs from "node:fs";
 import { syncBuiltinESMExports } from "node:module";
+import { join } from "node:path";
 import { test } from "node:test";
 import { readTls } from "../../../sdk/internal.ts";
 import { readTls as readTlsFlags } from "../../../server/cli/client/connect.ts";
@@ -11,6 +12,7 @@ import { silentLogger } from "../../../server/lib/logger.ts";
 import { peerClientTls } from "../../../server/peers/peer-tls.ts";
 import { createSelfSigned } from "../../../server/transport/tls/self-signed.ts";
 import { TlsContext } from "../../../server/transport/tls/tls-context.ts";
+import { tempDir } from "../../support/temp-dir.ts";
 import { VirtualClock } from "../../support/virtual-clock.ts";
 
 const file = "renewed-after-every-read.pem";
@@ -29,13 +31,18 @@ for (const [name, load] of Object.entries(loaders)) {
   test(`${name} gets a matching certificate and key from a file that is being renewed`, async (t) => {
     let reads = 0;
     const read = (): Buffer => Buffer.from(Object.values(versions[reads++ % 2]!).join(""));
-    const [{ readFileSync }, { readFile }] = [fs, fs.promises];
+    const [{ readFileSync, openSync }, { readFile }] = [fs, fs.promises];
     t.mock.method(fs, "readFileSync", (path: string, options: never) =>
       path === file ? read() : readFileSync(path, options),
     );
     t.mock.method(fs.promises, "readFile", async (path: string, options: never) =>
       path === file ? read() : readFile(path, options),
     );
+    const copy = join(tempDir(t), file);
+    t.mock.method(fs, "openSync", (path: string, flags: string, mode?: number) => {
+      if (path === file) fs.writeFileSync(copy, read());
+      return openSync(path === file ? copy : path, flags, mode);
+    });
     syncBuiltinESMExports();
     t.after(() => {
       t.mock.restoreAll();

@@ -15,6 +15,7 @@ import { noMetrics } from "../../../server/lib/metrics/metrics.ts";
 import { formatJoinToken, generateJoinToken } from "../../../server/pki/join-token.ts";
 import { auditCalls } from "../../../server/services/audit/audit-calls.ts";
 import { type AuditEvent, AuditLog } from "../../../server/services/audit/audit-log.ts";
+import { requestFieldsOf } from "../../../server/services/audit/request-fields.ts";
 import { wireStatusOf } from "../../../server/services/grpc/errors.ts";
 import type { GrpcMethod } from "../../../server/transport/grpc/grpc-method.ts";
 import { runInProcess } from "../../e2e/cli/run-program.ts";
@@ -431,6 +432,11 @@ test("only the listed RPCs are exempt from auditing, and no secret field is logg
     // Unlike KV.Txn, it rejects writes.
     ["/quoratepb.Wait/Txn"],
   );
+});
+
+test("the password in a peer URL is not audited", () => {
+  const peerURLs = ["http://10.0.0.1:2380", "http://user:secret@10.0.0.2:2380"];
+  assert.deepEqual(requestFieldsOf({ peerURLs }), { peerURLs: [peerURLs[0], "http://***@10.0.0.2:2380"] });
 });
 
 test("an RPC that the table does not list is audited, even if it is named like a read or a write", () => {

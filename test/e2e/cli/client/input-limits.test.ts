@@ -29,6 +29,11 @@ test("100 MB on stdin is refused before it is parsed, whatever its lines look li
   }
 });
 
+test("a request of a txn with millions of words is refused", async () => {
+  const input = Buffer.from(`\nput a ${"b ".repeat(5_000_000)}\n\n\n`);
+  assert.match((await runInProcess(["txn"], { env, input })).stderr, /exceeds the limit of 1000 words/);
+});
+
 test("a file that is too large or too deep is refused", async (t) => {
   const path = join(tempDir(t), "input");
   const commands = [
