@@ -122,7 +122,7 @@ class Source {
   async #publish(next: Section): Promise<void> {
     const releases = new ConfigReleases(this.#context.writer, this.#key);
     if (!isEmpty(next)) await releases.publish({ [this.section]: next });
-    else if (!this.#context.report) await releases.publish({});
+    else if (!this.#context.report) await releases.publish({}, { force: true });
     else if ((await releases.get()) !== undefined) await releases.delete({ force: true });
   }
 

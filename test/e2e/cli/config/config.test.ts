@@ -312,7 +312,7 @@ for (const target of targets()) {
       assert.deepEqual(await json(["get", name]), { limits: { "a.example.com,b=c": "***" } });
       assert.equal(await json(["get", name, path, "--reveal"], { env }), 3);
       assert((await run("deploy", ["get", name, path.replaceAll('"', "")])).stderr.includes(`write '${path}'`));
-      await json(["unset", name, path]);
+      await json(["unset", name, path, "--force"]);
       assert.deepEqual(await json(["get", name]), { limits: {} });
     });
 

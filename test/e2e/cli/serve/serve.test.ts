@@ -493,6 +493,6 @@ test("client commands load no server modules, and a member loads no unused modul
   // A member shares a few helpers with the SDK. The check of --service-prefix needs its errors, but no client.
   assert.doesNotMatch(
     member,
-    /loads .*(\/yaml\/|\/dist\/sdk\/(?!(errors|version|internal\/(abort|async-context|atomic-file|backoff|clock|copies|heap|json-fields|loopback|own-address|random|redact-url|renewable-certificate|service-prefix|transient-map))\.js)|\/dist\/recipes\/|\/dist\/server\/cli\/(client|commands|printers)\/(?!parse-command|global-flags|command-error|command-description))/,
+    /loads .*(\/yaml\/|\/dist\/sdk\/(?!(errors|version|internal\/(abort|async-context|atomic-file|backoff|clock|copies|escape-controls|heap|json-fields|loopback|own-address|random|redact-url|renewable-certificate|service-prefix|shell-quote|transient-map))\.js)|\/dist\/recipes\/|\/dist\/server\/cli\/(client|commands|printers)\/(?!parse-command|global-flags|command-error|command-description))/,
   );
 });

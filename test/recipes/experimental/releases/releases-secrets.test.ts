@@ -80,9 +80,9 @@ eachTarget((world) => {
       await shop.rollback();
     }
     await shop.publish({ db });
-    await shop.unset(["db"]);
+    await shop.unset(["db"], { force: true });
     await assertStale();
-    await shop.rollback({ keepSecrets: ["*"] });
+    await shop.rollback({ keepSecrets: ["*"], force: true });
     await assertStale();
     await shop.publish({ db }, { restoreSecrets: secrets });
     await shop.publish({ login: db.password }, { secrets: ["login"] });

@@ -246,7 +246,7 @@ simulate("set fails directly after a deletion, before the instances have reporte
 simulate("a required source does not start with the release before an empty one", async ({ connect }) => {
   const shop = new ConfigReleases(await connect(), name);
   await shop.publish({ n: 1 });
-  await shop.publish({});
+  await shop.publish({}, { force: true });
   await assert.rejects(start(await connect(), "a", { required: true }), { code: "CONFIG_INVALID" });
 });
 
@@ -254,7 +254,7 @@ simulate("a required source rejects a release without values, which is rolled ba
   const shop = new ConfigReleases(await connect(), name);
   await shop.publish({ n: 1 });
   const a = await start(await connect(), "a", { required: true });
-  assert.equal((await shop.publish({}, { wait: true })).state, "rolledBack");
+  assert.equal((await shop.publish({}, { wait: true, force: true })).state, "rolledBack");
   await sleep(1000);
   assert.deepEqual([a.seen, a.config.rejection], [[1], undefined]);
 });
