@@ -64,7 +64,9 @@ test("a lock from a lost write gets no second holder, and its token is not reuse
   await revisionAfter(dataDir);
   const copy = copyOf(dataDir, join(tempDir(t), "copy"));
   await using old = await start(dataDir);
-  await using holder = await connect({ endpoints: old.clientUrls });
+  const holder = await connect({ endpoints: old.clientUrls });
+  // Its cluster never returns to confirm the release.
+  t.after(() => assert.rejects(holder.close(), { code: "INDETERMINATE" }));
   for (let i = 0; i < 10; i++) await holder.kv.put("lost", "value");
   const lost = await new Mutex(holder, "lock", { session: await openSession(holder, { ttl: "10m" }) }).acquire();
   await old.close();
