@@ -209,6 +209,9 @@ testEachStore("a non-root user sees only the locks under readable prefixes", asy
   assert.deepEqual(body.shards, [{ name: "mine/rooms", members: 1, owned: 2 }]);
   assert.match(JSON.stringify((await callApi(server, "/explanations/shards/rooms", { cookie })).body), /name\.denied/);
   assert.equal((await callApi(server, "/coordination/names/theirs", { cookie })).status, 403);
+  // The holders have no credentials, and could not release their locks.
+  await using root = await connect({ endpoints: member.endpoint, credentials: { username: "root", password: "r" } });
+  await root.auth.disable();
 });
 
 testEachStore("the holder and its lease are found among older data keys", async ({ endpoint }) => {
