@@ -312,7 +312,9 @@ export class ClientWatches {
       this.#progressTimer = undefined;
       if (this.#progressRequests > sequence) this.#forwardProgressRequest();
     });
-    const broadcasts = new Set<WatchBroadcast | undefined>(this.#liveWatches().map(({ broadcast }) => broadcast));
+    const broadcasts = new Set<WatchBroadcast | undefined>(
+      [...this.#watches.values()].map(({ broadcast }) => broadcast),
+    );
     // There are no watches, or a detached watch is behind.
     if (broadcasts.size === 0 || broadcasts.has(undefined)) return;
     const revisions = new Map<UpstreamStream, number | undefined>();
@@ -327,16 +329,11 @@ export class ClientWatches {
         // broadcast's confirmation belongs to an earlier request on the same stream.
         const isThere = ({ next, broadcast }: ClientWatch): boolean =>
           broadcasts.has(broadcast) && broadcast!.isCreated && next <= least + 1;
-        if (!this.#liveWatches().every(isThere)) return;
+        if (![...this.#watches.values()].every(isThere)) return;
         this.#progressResponses = sequence;
         this.#send(messageOf({ header: this.#header(least), watchId: everyWatch }));
       });
     }
-  }
-
-  /** A watch that a compaction has ended only keeps its ID in use. */
-  #liveWatches(): readonly ClientWatch[] {
-    return [...this.#watches.values()].filter(({ end }) => end === undefined);
   }
 
   #header(revision = this.#options.upstream.revision): ResponseHeader {

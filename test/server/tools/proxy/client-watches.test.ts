@@ -104,38 +104,3 @@ test("a progress response does not cover a watch that the member has yet to conf
   for await (const message of responseStream) revisions.push(WatchResponse.decode(message.toBytes()).header?.revision);
   assert.deepEqual(revisions, [1n, 20n]);
 });
-
-test("a watch that a compaction has ended does not hold back progress responses", async () => {
-  const clock = new VirtualClock();
-  const stream = { requestProgress: (callback: (revision: number) => void) => callback(20) };
-  const compacted = { about: WatchResponse.create({ canceled: true, compactRevision: 5n }), events: [] };
-  let count = 0;
-  const attach = (watch: Receiver): void => {
-    const isCompacted = count++ === 0;
-    if (!isCompacted) watch.broadcast = { stream, isCreated: true, leave() {} } as never;
-    watch.onCreated();
-    if (isCompacted) watch.onCanceled(compacted);
-  };
-  async function* requests(): AsyncGenerator<WatchRequest> {
-    for (const startRevision of [2n, 10n])
-      yield WatchRequest.fromPartial({ requestUnion: { $case: "createRequest", value: { startRevision } } });
-    yield { requestUnion: { $case: "progressRequest", value: {} } };
-  }
-  const { responseStream } = new ClientWatches(requests(), {
-    coalescer: { attach } as never,
-    createCoalescer: () => assert.fail("no watch is rejected"),
-    budget: new MemoryBudget(4096),
-    upstream: { revision: 1, header: { clusterId: 1n, memberId: 1n, revision: 1n, raftTerm: 1n } } as never,
-    context: { signal: new AbortController().signal } as never,
-    clock,
-    toMember: (spec) => spec,
-    queuePool: new MemoryBudget(1024),
-    onEnd() {},
-  });
-  await clock.settle();
-  responseStream.finish();
-  const responses: WatchResponse[] = [];
-  for await (const message of responseStream) responses.push(WatchResponse.decode(message.toBytes()));
-  assert(responses.some(({ compactRevision }) => compactRevision === 5n));
-  assert.equal(responses.at(-1)!.header?.revision, 20n);
-});
