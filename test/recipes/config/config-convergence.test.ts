@@ -205,7 +205,9 @@ class History {
     });
     const txn = this.#writer.txn();
     if (["releases", "overridden keys"].includes(this.#layout))
-      await new ConfigReleases(this.#writer, "releases").publish(this.#stored);
+      await new ConfigReleases(this.#writer, "releases").publish(this.#stored, {
+        force: Object.keys(this.#stored).length === 0,
+      });
     else await txn.then(...ops, op.put("document", document)).commit();
   }
 

@@ -160,8 +160,9 @@ function variantsOf({ flags = [] }: Command, args: readonly string[]): (readonly
 const root = mkdtempSync(join(tmpdir(), "quorate-test-"));
 const pkiDir = join(root, "pki");
 const flags = memberFlags({ ...(await freeUrls("https")), dataDir: join(root, "data") });
+// A backup would change the settings at any time.
 const resolved = await resolveConfig(
-  [...flags, `--pki-dir=${pkiDir}`, "--max-learners=100", "--bcrypt-cost=4"],
+  [...flags, `--pki-dir=${pkiDir}`, "--max-learners=100", "--bcrypt-cost=4", "--backup-location=none"],
   {},
   true,
 );
