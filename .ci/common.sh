@@ -55,14 +55,9 @@ install_packages() {
   DEBIAN_FRONTEND=noninteractive apt-get install -qq -y --no-install-recommends "${missing[@]}" >/dev/null
 }
 
-# The slow tests and the simulations default to Node.js 24, which the executable contains. On Node.js 20 they need half as
-# much CPU time again. The other checks use the installed Node.js.
-node_major=${QUORATE_CI_NODE:-24}
-
 install_and_build() {
   step "install packages" install_packages curl:curl git:git ip:iproute2 openssl:openssl ps:procps
-  step "build the program and etcd 3.7, and install Node.js $node_major" together \
-    "npm start version && npm exec --yes --package=node@$node_major -- node --version" "scripts/get-etcd 3.7"
+  step "build the program and etcd 3.7" together "npm start version" "scripts/get-etcd 3.7"
   PATH=$(scripts/get-etcd 3.7):$PATH
   # Until the next step, dist/ has only what `npm start` builds.
   check "smoke test" scripts/smoke-test "$PWD/dist/bin/quorate.js"

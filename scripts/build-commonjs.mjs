@@ -40,7 +40,7 @@ async function bundle(module, file, options) {
     outfile: file,
     bundle: true,
     platform: "node",
-    target: "node20",
+    target: "node22",
     format: "cjs",
     // Keep class names for stack traces and console.log, even if two modules use the same name.
     keepNames: true,
@@ -116,7 +116,7 @@ export function exportedValues(module) {
 
 function writeModuleWrapper(entryName, module) {
   const names = exportedValues(module);
-  // Node.js 20 scans an imported CommonJS file for exports, which is slow for a large bundle. The scan follows
+  // Node.js scans an imported CommonJS file for exports, which is slow for a large bundle. The scan follows
   // `module.exports = require(...)`, but not a variable.
   const loader = `const all = require("./${entryName}.js");\nmodule.exports = all;\n`;
   writeFileSync(join(clientDir, `${entryName}-loader.js`), loader);

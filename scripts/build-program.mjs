@@ -15,7 +15,7 @@ const bundled = [
   /^(@bufbuild\/protobuf|@grpc\/grpc-js|ipaddr\.js|nice-grpc(-common)?|prom-client|string-width|yargs)($|\/)/,
   // A member may first need this one after the package has been replaced.
   /^reflect-metadata$/,
-  // Node.js 22 before 22.12 cannot require these ES modules.
+  // Node.js cannot require these ES modules if `--no-experimental-require-module` is set.
   /^(@inquirer\/password|@peculiar\/x509|agent-base|https?-proxy-agent|jose)($|\/)/,
 ];
 
@@ -105,7 +105,7 @@ async function toCommonjs(name, source, mutable) {
   const { code } = await transform(linked, {
     format: "cjs",
     platform: "node",
-    target: "node20",
+    target: "node22",
     supported: { "dynamic-import": false },
     banner: `"use strict"; ${source.includes("bundleUrl") ? url : ""}`,
   });
@@ -131,7 +131,7 @@ export async function bundle(entry, isExternal, { splitting = false } = {}) {
     splitting,
     format: "esm",
     platform: "node",
-    target: "node20",
+    target: "node22",
     define: { "import.meta.url": "bundleUrl" },
     metafile: true,
     logLevel: "warning",

@@ -32,8 +32,8 @@ function isPrivate(dir) {
 
 function findCacheDir() {
   const { HOME = "", XDG_CACHE_HOME, NODE_COMPILE_CACHE, NODE_DISABLE_COMPILE_CACHE, NODE_V8_COVERAGE } = process.env;
-  // Windows has no user IDs to check, and Node.js 22 before 22.2 has no crc32.
-  if (NODE_DISABLE_COMPILE_CACHE || NODE_V8_COVERAGE || !process.geteuid || !crc32) return undefined;
+  // Windows has no user IDs to check.
+  if (NODE_DISABLE_COMPILE_CACHE || NODE_V8_COVERAGE || !process.geteuid) return undefined;
   try {
     const base = NODE_COMPILE_CACHE || XDG_CACHE_HOME || (fs.existsSync(HOME) ? join(HOME, ".cache") : "");
     const dir = join(base, "quorate", "code-cache");

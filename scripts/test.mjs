@@ -150,8 +150,8 @@ function runTests(files, node, series) {
   if (!flags.coverage) delete env.NODE_EXTRA_CA_CERTS;
   if (flags.long) env.QUORATE_LONG = "yes";
   if (!flags.coverage && executable === undefined) {
-    // Node.js 22 and later can cache the compiled modules, which saves a third of a test file's startup time.
-    // The program keeps its own code cache there too, on every version.
+    // Caching the compiled modules saves a third of a test file's startup time.
+    // The program keeps its own code cache there too.
     env.NODE_COMPILE_CACHE = join(root, "dist", "compile-cache");
   }
   if (executable !== undefined) Object.assign(env, { TEST_QUORATE_EXECUTABLE: executable, PATH: pathWithoutNode() });

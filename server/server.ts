@@ -32,7 +32,6 @@ import {
 import { resumeSetAside } from "./datadir/set-aside.ts";
 import { onBrokenInvariant } from "./lib/assert.ts";
 import type { Clock } from "./lib/clock.ts";
-import { createDeferred } from "./lib/deferred.ts";
 import { type Logger, MutableLogLevel } from "./lib/logger.ts";
 import { PrometheusMetrics } from "./lib/metrics/prometheus-metrics.ts";
 import { createRandom } from "./lib/random.ts";
@@ -204,7 +203,7 @@ export async function startMemberOn(env: Env, config: MemberConfig, options: Sta
   options.signal?.throwIfAborted();
   const parts = new DisposableStack();
   // A fatal error during startup rejects the start, which would otherwise wait forever for a leader.
-  const failed = createDeferred<never>();
+  const failed = Promise.withResolvers<never>();
   failed.promise.catch(() => undefined);
   // A joining member may wait for its peers before it has opened anything that keeps the process alive.
   const endWait = keepProcessAlive();
@@ -479,7 +478,7 @@ async function openCore(
   const { identity } = credentials;
   const events = metrics.counter("etcd_debugging_mvcc_events_total");
   for (const name of ["etcd_server_has_leader", "etcd_server_is_leader"]) metrics.gauge(name).set(0);
-  const hasLeader = createDeferred<void>();
+  const hasLeader = Promise.withResolvers<void>();
   const supported = acceptedFeatureVersions(config);
   const current = (): number => core.replica.machine.featureVersion;
   const versions = new PeerVersions({ supported, current, build, onFailed });

@@ -6,8 +6,8 @@ import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSy
 import { tmpdir } from "node:os";
 import { dirname, join, relative, sep } from "node:path";
 import { test } from "node:test";
-import { isCallExpression, isFunctionLikeDeclaration, type Node, type SourceFile } from "typescript/unstable/ast";
-import { API } from "typescript/unstable/sync";
+import { isCallExpression, isFunctionLikeDeclaration, type Node, type SourceFile } from "typescript/ast";
+import { API } from "typescript/sync";
 import { repositoryRoot } from "./support/paths.ts";
 import { requires } from "./support/requirements.ts";
 
@@ -19,7 +19,7 @@ const rules: readonly Rule[] = [
   // The server shares the SDK's timers, deferred promises, JSON readers and escaping through these files.
   { prefix: "server/lib/clock.ts", may: ["sdk/internal/clock.ts"] },
   { prefix: "server/lib/sleep.ts", may: ["sdk/internal/clock.ts"] },
-  { prefix: "server/lib/deferred.ts", may: ["sdk/internal/abort.ts"] },
+  { prefix: "server/lib/abort.ts", may: ["sdk/internal/abort.ts"] },
   { prefix: "server/lib/json-fields.ts", may: ["sdk/internal/json-fields.ts"] },
   { prefix: "server/lib/escape-controls.ts", may: ["sdk/internal/escape-controls.ts"] },
   { prefix: "server/lib/shell-quote.ts", may: ["sdk/internal/shell-quote.ts"] },
@@ -426,11 +426,7 @@ const topLevel = [
 function filesBelow(dir: string): string[] {
   return readdirSync(join(repositoryRoot, dir), { withFileTypes: true, recursive: true })
     .filter((entry) => entry.isFile())
-    .map((entry) =>
-      relative(repositoryRoot, join(entry.parentPath ?? entry.path, entry.name))
-        .split(sep)
-        .join("/"),
-    )
+    .map((entry) => relative(repositoryRoot, join(entry.parentPath, entry.name)).split(sep).join("/"))
     .sort();
 }
 
@@ -761,7 +757,7 @@ test("no function exceeds the line limit", () => {
     const project = join(scratch, "tsconfig.json");
     const compilerOptions = { allowJs: true, noResolve: true, noLib: true, types: [] };
     writeFileSync(project, JSON.stringify({ compilerOptions, files: paths }));
-    const { program } = api.updateSnapshot({ openProjects: [project] }).getProject(project)!;
+    const { program } = api.createSnapshot({ openProjects: [project] }).getConfiguredProject(project)!;
     const long = files.flatMap((file, at) =>
       longFunctions(program.getSourceFile(paths[at]!)!).map((found) => `${file}:${found}`),
     );

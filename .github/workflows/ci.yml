@@ -16,12 +16,12 @@ jobs:
   test:
     name: Node.js ${{ matrix.node }}
     runs-on: ubuntu-24.04
-    # .ci/run may take 20 minutes, and half as long again with QUORATE_CI_NODE=20.
+    # .ci/run may take 20 minutes, and half as long again on an older Node.js.
     timeout-minutes: 35
     strategy:
       fail-fast: false
       matrix:
-        node: [20, 22, 24, 26]
+        node: [22, 24, 26]
     steps:
       - uses: actions/checkout@v5
         with:
@@ -40,7 +40,7 @@ jobs:
           path: ~/.cache/quorate/etcd
           key: etcd-${{ runner.os }}-${{ hashFiles('scripts/get-etcd') }}
       # .ci/run needs root, and installs the remaining programs with apt-get.
-      - run: sudo env "PATH=$PATH" "HOME=$HOME" QUORATE_CI_NODE=${{ matrix.node }} .ci/run
+      - run: sudo env "PATH=$PATH" "HOME=$HOME" .ci/run
 
   # The README's commands on developers' machines. The other suites need Linux.
   development:
@@ -51,7 +51,7 @@ jobs:
       fail-fast: false
       matrix:
         os: [windows-2025, macos-15]
-        node: [20, 24, 26]
+        node: [22, 26]
     defaults:
       run:
         working-directory: path with spaces

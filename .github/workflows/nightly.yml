@@ -16,7 +16,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        node: [20, 22, 24, 26]
+        node: [22, 24, 26]
     steps:
       - uses: actions/checkout@v5
         with:
@@ -41,4 +41,4 @@ jobs:
           path: ~/.cache/quorate/etcd
           key: etcd-all-${{ runner.os }}-${{ hashFiles('scripts/get-etcd') }}
       # .ci/nightly needs root, and installs the remaining programs with apt-get.
-      - run: sudo env "PATH=$RUNNER_TEMP/bin:$PATH" "HOME=$HOME" QUORATE_CI_NODE=${{ matrix.node }} .ci/nightly
+      - run: sudo env "PATH=$RUNNER_TEMP/bin:$PATH" "HOME=$HOME" .ci/nightly

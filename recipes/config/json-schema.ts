@@ -1,5 +1,5 @@
 // Export and traversal of JSON Schema. It imports only types from the SDK, so that a worker thread starts quickly.
-import type { Schema } from "@cfworker/json-schema";
+import type { SchemaObject as Schema } from "@cfworker/json-schema";
 import type { StandardSchema } from "../../sdk/index.ts";
 import { isTree, type Path, valueAt } from "./config-tree.ts";
 

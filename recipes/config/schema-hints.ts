@@ -1,6 +1,6 @@
 // Describes the input of a schema as JSON Schema. Without its types, a schema that coerces or catches would accept the
 // wrong reading of a text.
-import type { Schema } from "@cfworker/json-schema";
+import type { SchemaObject as Schema } from "@cfworker/json-schema";
 import type { StandardSchema } from "../../sdk/index.ts";
 import { valueAt } from "./config-tree.ts";
 import { jsonSchemaOf } from "./json-schema.ts";

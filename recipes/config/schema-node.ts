@@ -1,6 +1,6 @@
 // What a schema expects at each path. These are only hints: `validate` decides whether a configuration is valid.
 import { isDeepStrictEqual } from "node:util";
-import type { Schema } from "@cfworker/json-schema";
+import type { SchemaObject as Schema } from "@cfworker/json-schema";
 import { isTypo } from "../../sdk/internal/options.ts";
 import { isTree, type Path, valueAt } from "./config-tree.ts";
 import { fold } from "./config-variables.ts";

@@ -311,7 +311,7 @@ export class QueueEntry {
     const hasRoom = isCounted && first.count - first.items.filter((info) => !isOlder(info)).length < queue.capacity;
     let ahead: KeyWithLease[] = [];
     let pageSize = firstSize;
-    for (let page = first.items; ; ) {
+    for (let page = first.items; ;) {
       warnOfData(this.session.client, this.#place, queue, page);
       queue.checkWaiters?.(page);
       ahead = ahead.concat(page.filter((info) => isOlder(info) && queue.isWaiter(info)));

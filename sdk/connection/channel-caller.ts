@@ -2,7 +2,6 @@
 // because the clients above it add half to the CPU time of a call. Tracers also wrap those clients, and have no public way
 // for a library to suppress the spans of its periodic calls.
 import { Metadata, type StatusObject } from "@grpc/grpc-js";
-import { withResolvers } from "../internal/abort.ts";
 import type { Clock } from "../internal/clock.ts";
 import type { PendingCall } from "../internal/transport.ts";
 import type { Dialed } from "./dialer.ts";
@@ -63,7 +62,7 @@ export class ChannelCaller {
       // The metadata is invalid, or the channel is closed.
       return { response: Promise.reject(new LocalFailure(error, "unsent")), cancel: () => "unsent" };
     }
-    const { promise, resolve, reject } = withResolvers<Uint8Array>();
+    const { promise, resolve, reject } = Promise.withResolvers<Uint8Array>();
     let response: Uint8Array | undefined;
     let isEnded = false;
     let sentMs: number | undefined = this.#clock.nowMs();

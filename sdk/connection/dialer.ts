@@ -222,7 +222,7 @@ export function dial(
 
 /** nock and MSW replace a socket's stream methods. HTTP/2 would bypass those, and use a handle that is not connected. */
 const wrapIfMocked = (socket: Socket): Socket =>
-  Object.hasOwn(socket, "_read") ? (Duplex.from({ readable: socket, writable: socket }) as Socket) : socket;
+  Object.hasOwn(socket, "_read") ? (Duplex.from({ readable: socket, writable: socket } as never) as Socket) : socket;
 
 function channelOptionsOf(options: ConnectionOptions): ChannelOptions {
   return {

@@ -3,7 +3,7 @@
 // and so remain those of each call.
 import { isDeepStrictEqual } from "node:util";
 import { RangeRequest, RangeResponse, TxnRequest, TxnResponse } from "../../proto/gen/etcdserverpb/rpc.ts";
-import { type Deferred, withResolvers } from "../internal/abort.ts";
+import type { Deferred } from "../internal/abort.ts";
 import type { Clock } from "../internal/clock.ts";
 import type { PendingCall, UnaryRequest } from "../internal/transport.ts";
 import { CallFailure, grpcStatus, ProxyFailure } from "./grpc-status.ts";
@@ -42,7 +42,7 @@ export class GetBatcher {
   /** Sends a lone get at once, and any other at the end of this event loop iteration. */
   get(request: UnaryRequest): PendingCall {
     const nowMs = this.#clock.nowMs();
-    const get: Get = { request, endMs: nowMs + request.timeoutMs, result: withResolvers() };
+    const get: Get = { request, endMs: nowMs + request.timeoutMs, result: Promise.withResolvers() };
     if (!isDeepStrictEqual(request.metadata, this.#queue[0]?.request.metadata)) this.#flush();
     this.#open.add(get);
     this.#queue.push(get);

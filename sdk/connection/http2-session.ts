@@ -1,5 +1,11 @@
 // Adjustments to the HTTP/2 session that grpc-js creates and does not expose.
-import { type ClientHttp2Session, type ClientHttp2Stream, constants, type Settings } from "node:http2";
+import {
+  type ClientHttp2Session,
+  type ClientHttp2Stream,
+  constants,
+  type OutgoingHttpHeaders,
+  type Settings,
+} from "node:http2";
 import type { Socket } from "node:net";
 import type { Channel } from "@grpc/grpc-js";
 import { type WarningSource, warn } from "../internal/warn.ts";
@@ -135,8 +141,10 @@ export function adjustRequests(
 ): void {
   // dd-trace wraps the method of each session, which would create a span for each periodic call.
   const request = (Object.getPrototypeOf(session) as ClientHttp2Session).request.bind(session);
-  session.request = (headers, options) => {
-    const stream = request(headers, options);
+  session.request = (sent, options) => {
+    const stream = request(sent, options);
+    // grpc-js never passes the headers as an array.
+    const headers = sent as OutgoingHttpHeaders | undefined;
     onStream(stream);
     const isWatch = headers?.[":path"] === watchPath;
     stream.once("response", () => counts.bytes++);

@@ -1,7 +1,6 @@
 // The locks and queue items that the application uses without a callback. Nothing shows which code runs under them, so
 // the shutdown of a service waits until the application has given them up.
 
-import { withResolvers } from "./abort.ts";
 import { TransientMap } from "./transient-map.ts";
 
 export interface Hold {
@@ -25,7 +24,7 @@ export function describeHolds(holds: readonly Hold[]): string {
 export class Holds {
   readonly #holds = new TransientMap<Hold>();
   #earlyCount = 0;
-  #emptied: ReturnType<typeof withResolvers<void>> | undefined;
+  #emptied: PromiseWithResolvers<void> | undefined;
 
   get size(): number {
     return this.#holds.size;
@@ -55,6 +54,6 @@ export class Holds {
 
   /** Resolves when nothing is held. */
   async untilEmpty(): Promise<void> {
-    while (this.#holds.size > 0) await (this.#emptied ??= withResolvers<void>()).promise;
+    while (this.#holds.size > 0) await (this.#emptied ??= Promise.withResolvers<void>()).promise;
   }
 }

@@ -57,8 +57,7 @@ export interface StandardSchema<Input = unknown, Output = Input> {
 
 /** The result of a Standard Schema validation. */
 type StandardResult<Output> =
-  | { readonly value: Output; readonly issues?: undefined }
-  | { readonly issues: readonly StandardIssue[] };
+  { readonly value: Output; readonly issues?: undefined } | { readonly issues: readonly StandardIssue[] };
 
 /** One validation error of a Standard Schema. */
 export interface StandardIssue {

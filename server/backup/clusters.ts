@@ -1,11 +1,10 @@
 // Tells apart the clusters that have saved backups in one location, without asking any of them.
 
-import { groupBy } from "../lib/collections/group-by.ts";
 import { type BackupLocation, BackupLocationError, formatIdentity, type StoredBackup } from "./location.ts";
 
 /** Returns the backups of each cluster, in the given order. */
 export function groupByCluster(backups: readonly StoredBackup[]): StoredBackup[][] {
-  return [...groupBy(backups, ({ identity }) => identity).values()];
+  return [...Map.groupBy(backups, ({ identity }) => identity).values()];
 }
 
 /**

@@ -3,7 +3,6 @@
 import type { Worker } from "node:worker_threads";
 import type { TableDump } from "../core/storage/backend.ts";
 import { CodedError } from "../lib/coded-error.ts";
-import { createDeferred, type Deferred } from "../lib/deferred.ts";
 import { startThread } from "../lib/system/system-thread.ts";
 import type { ExportFailure, ExportRequest, ExportResponse, ExportWorkerData } from "./export-worker.ts";
 
@@ -16,7 +15,7 @@ export class ExportError extends CodedError<ExportFailure | "gone"> {
 
 export class ExportThread {
   readonly #worker: Worker;
-  readonly #waiting: Deferred<ExportResponse>[] = [];
+  readonly #waiting: PromiseWithResolvers<ExportResponse>[] = [];
   #isGone = false;
   /** Buffers that the worker returned, for reuse. */
   readonly #spares: ArrayBuffer[] = [];
@@ -111,7 +110,7 @@ export class ExportThread {
 
   async #request<Kind extends ExportResponse["kind"]>(request: ExportRequest): Promise<ResponseOf<Kind>> {
     if (this.#isGone) throw exitError();
-    const response = createDeferred<ExportResponse>();
+    const response = Promise.withResolvers<ExportResponse>();
     this.#waiting.push(response);
     this.#worker.postMessage(request, "buffer" in request ? [request.buffer] : []);
     return (await response.promise) as ResponseOf<Kind>;

@@ -45,7 +45,7 @@ export class S3Store implements ObjectStore {
   constructor(address: S3Address) {
     this.#address = address;
     const { env } = process;
-    // The SDK's notice about future releases on Node.js 20 would break the JSON log.
+    // The SDK's notice that it will drop an older Node.js would break the JSON log.
     env["AWS_SDK_JS_NODE_VERSION_SUPPORT_WARNING_DISABLED"] ??= "true";
     const endpoint = address.endpoint ?? (env["AWS_ENDPOINT_URL_S3"] || env["AWS_ENDPOINT_URL"] || undefined);
     const region = address.region ?? (env["AWS_REGION"] || env["AWS_DEFAULT_REGION"] || "us-east-1");

@@ -231,7 +231,7 @@ function* unappliedConfChanges(options: ForceOptions): Generator<ConfChange> {
 
 function* unappliedEntries({ wal, machine }: ForceOptions): Generator<Entry> {
   // Entries before `firstIndex` are covered by a snapshot that has yet to be installed.
-  for (let index = Math.max(machine.appliedIndex + 1, wal.firstIndex()); index <= wal.lastIndex(); ) {
+  for (let index = Math.max(machine.appliedIndex + 1, wal.firstIndex()); index <= wal.lastIndex();) {
     const entries = wal.entries(index, wal.lastIndex() + 1, scanBytes);
     if (typeof entries === "string") throw new UnforceableError(`entry ${index} is missing from the WAL`);
     yield* entries;

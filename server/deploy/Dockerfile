@@ -1,6 +1,6 @@
 # Image of one member. From the repository root: docker build -f server/deploy/Dockerfile -t quorate .
 
-FROM node:24-bookworm-slim AS build
+FROM node:26-bookworm-slim AS build
 WORKDIR /src
 COPY . .
 RUN --mount=type=cache,target=/root/.npm npm run build && rm -rf dist/test
@@ -13,7 +13,7 @@ RUN --mount=type=cache,target=/root/.npm npm pkg delete peerDependencies peerDep
        done \
     && npm ci --omit=dev --no-audit --no-fund
 
-FROM node:24-bookworm-slim
+FROM node:26-bookworm-slim
 WORKDIR /opt/quorate
 COPY --from=build /src/package.json /src/LICENSE ./
 COPY --from=build /src/node_modules ./node_modules

@@ -7,7 +7,7 @@ export function fromBytes(bytes: Buffer): string {
   const text = bytes.toString("utf8");
   if (!text.includes("\uFFFD")) return text;
   let result = "";
-  for (let at = 0; at < bytes.length; ) {
+  for (let at = 0; at < bytes.length;) {
     const length = [1, 2, 3, 4].find((size) => isUtf8(bytes.subarray(at, at + size)));
     if (length === undefined) {
       result += String.fromCharCode(0xdc00 + bytes[at]!);

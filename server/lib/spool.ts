@@ -3,7 +3,6 @@
 // drained into a temporary file, from which the reader continues. Without disk space, backpressure stays in effect.
 
 import type { Clock, Timer } from "./clock.ts";
-import { createDeferred } from "./deferred.ts";
 import { type Disk, type DiskFile, isNoSpaceError } from "./disk.ts";
 import { nextTurn } from "./sleep.ts";
 
@@ -41,7 +40,7 @@ export class Spool {
   #offered: Uint8Array | undefined;
   #isDrained = false;
   #failure: { readonly error: unknown } | undefined;
-  #changed = createDeferred<void>();
+  #changed = Promise.withResolvers<void>();
 
   constructor(source: SpoolSource, options: SpoolOptions) {
     this.#options = options;
@@ -105,7 +104,7 @@ export class Spool {
   async *chunks(): AsyncIterable<Uint8Array> {
     // Chunks are copied, so that the source can proceed while the reader uses them.
     let memory = Buffer.alloc(0);
-    for (let offset = 0; ; ) {
+    for (let offset = 0; ;) {
       if (this.#failure !== undefined) throw this.#failure.error;
       const length = this.#spilled[0] ?? this.#offered?.length;
       if (length === undefined) {
@@ -144,6 +143,6 @@ export class Spool {
 
   #notify(): void {
     this.#changed.resolve();
-    this.#changed = createDeferred();
+    this.#changed = Promise.withResolvers();
   }
 }

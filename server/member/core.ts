@@ -28,7 +28,6 @@ import type { Identity } from "../datadir/identity.ts";
 import { checkNotQuarantined, liftQuarantine, SupersededError, withQuarantine } from "../datadir/quarantine.ts";
 import { claimWalDir, defaultWalDir } from "../datadir/wal-dir.ts";
 import type { Clock } from "../lib/clock.ts";
-import { createDeferred } from "../lib/deferred.ts";
 import type { Disk } from "../lib/disk.ts";
 import type { Logger } from "../lib/logger.ts";
 import type { Metrics } from "../lib/metrics/metrics.ts";
@@ -109,7 +108,7 @@ export async function openMemberCore<T extends Transport>(options: MemberCoreOpt
     () => replica,
   );
   const committed = wal.hardState.commit;
-  const caughtUp = createDeferred<void>();
+  const caughtUp = Promise.withResolvers<void>();
   const peerVerifier = createPeerVerifier(identity, confState, {
     directories,
     publishedDirectoryOf: (id) => machine.members.directoryOf(id),

@@ -44,12 +44,7 @@ export interface Hello {
  * - `busy`: another snapshot is being received.
  */
 export type HelloRejection =
-  | PeerRejection
-  | "cluster-mismatch"
-  | "wrong-member"
-  | "removed"
-  | "busy"
-  | "unknown-version";
+  PeerRejection | "cluster-mismatch" | "wrong-member" | "removed" | "busy" | "unknown-version";
 
 export type HelloResponse =
   /** Accepts the connection, and reports the listener's directory ID and history ID. */

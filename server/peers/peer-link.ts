@@ -9,7 +9,6 @@ import { ReplicaError } from "../core/replica/errors.ts";
 import { isBulk, type PeerRequest, type PeerResponse } from "../core/replica/transport.ts";
 import type { OutgoingSnapshot } from "../core/wal/snapshot-store.ts";
 import type { Timer } from "../lib/clock.ts";
-import { createDeferred, type Deferred } from "../lib/deferred.ts";
 import type { Logger } from "../lib/logger.ts";
 import type { Counter, Gauge, Histogram, Metrics } from "../lib/metrics/metrics.ts";
 import type { Random } from "../lib/random.ts";
@@ -95,7 +94,7 @@ export class PeerLink {
   #timer: Timer | undefined;
   #wallClockOffsetMs: number | undefined;
   #lastRequestId = 0;
-  readonly #requests = new Map<number, Deferred<PeerResponse>>();
+  readonly #requests = new Map<number, PromiseWithResolvers<PeerResponse>>();
 
   constructor(context: PeerLinkContext, peerId: bigint, peerUrls: readonly string[]) {
     this.#context = context;
@@ -143,7 +142,7 @@ export class PeerLink {
   }
 
   #sendOn(connection: PeerConnection, messages: readonly Message[]): void {
-    for (let at = 0; at < messages.length; ) {
+    for (let at = 0; at < messages.length;) {
       const sentBytes = connection.send("messages", (writer) => {
         do writeMessage(writer, messages[at++] as Message);
         while (at < messages.length && writer.length < targetFrameBytes);
@@ -164,7 +163,7 @@ export class PeerLink {
       return Promise.reject(new ReplicaError("no-leader", "peer is unreachable"));
     }
     const id = ++this.#lastRequestId;
-    const answer = createDeferred<PeerResponse>();
+    const answer = Promise.withResolvers<PeerResponse>();
     this.#requests.set(id, answer);
     const timer = this.#context.clock.setTimer(this.#context.timeouts.requestMs, () => {
       this.#requests.delete(id);

@@ -4,7 +4,6 @@ import type { Message, SnapshotMessage } from "../core/raft/message.ts";
 import { ReplicaError } from "../core/replica/errors.ts";
 import type { PeerAddress, PeerRequest, PeerResponse, Transport } from "../core/replica/transport.ts";
 import type { OutgoingSnapshot } from "../core/wal/snapshot-store.ts";
-import { groupBy } from "../lib/collections/group-by.ts";
 import { PeerLink, type PeerLinkContext } from "./peer-link.ts";
 
 export interface PeerTransportOptions extends PeerLinkContext {
@@ -65,7 +64,7 @@ export class PeerTransport implements Transport {
   }
 
   send(messages: readonly Message[]): void {
-    const byMember = groupBy(messages, ({ to }) => to);
+    const byMember = Map.groupBy(messages, ({ to }) => to);
     for (const [id, list] of byMember) this.#links.get(id)?.send(list);
   }
 

@@ -10,7 +10,6 @@
 import { majoritySize } from "../core/raft/quorum.ts";
 import { ReplicaError } from "../core/replica/errors.ts";
 import type { Clock } from "../lib/clock.ts";
-import { createDeferred } from "../lib/deferred.ts";
 import type { Logger } from "../lib/logger.ts";
 import type { KnownDirectories } from "./known-directories.ts";
 
@@ -65,7 +64,7 @@ export class DataDirMismatchError extends Error {
 export class PeerVerifier {
   readonly #options: PeerVerifierOptions;
   readonly #admittedBy = new Set<bigint>();
-  readonly #registered = createDeferred<void>();
+  readonly #registered = Promise.withResolvers<void>();
   /** When each member with a diverged history was last seen. */
   readonly #divergedPeers = new Map<bigint, number>();
   #otherVoters: readonly bigint[];

@@ -81,7 +81,7 @@ export async function receiveSnapshot(
     for (;;) {
       const length = await reader.takeLength(chunkBytes);
       if (length === 0) break;
-      for (let rest = length; rest > 0; ) {
+      for (let rest = length; rest > 0;) {
         const bytes = await reader.takeSome(rest);
         rest -= bytes.length;
         await writer.addRaw(bytes);
@@ -134,7 +134,7 @@ class StreamReader {
 
   async take(count: number): Promise<Buffer> {
     const bytes = Buffer.allocUnsafe(count);
-    for (let at = 0; at < count; ) at += (await this.takeSome(count - at)).copy(bytes, at);
+    for (let at = 0; at < count;) at += (await this.takeSome(count - at)).copy(bytes, at);
     return bytes;
   }
 

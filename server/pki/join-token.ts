@@ -63,8 +63,7 @@ export interface TokenOptions extends TokenScope {
 }
 
 export type TokenVerification =
-  | { readonly ok: true; readonly id: string }
-  | { readonly ok: false; readonly reason: string };
+  { readonly ok: true; readonly id: string } | { readonly ok: false; readonly reason: string };
 
 type Settings = Pick<SettingsTable, "get" | "list">;
 

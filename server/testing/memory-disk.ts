@@ -235,7 +235,7 @@ export class MemoryDisk implements Disk {
   /** Simulates a torn write by applying a random subset of its sectors. Used by `MemoryFile`. */
   tear(target: Buffer, { bytes, offset }: { readonly bytes: Uint8Array; readonly offset: number }): Buffer {
     let kept = target;
-    for (let at = 0; at < bytes.length; ) {
+    for (let at = 0; at < bytes.length;) {
       const to = Math.min(bytes.length, at + sectorBytes - ((offset + at) % sectorBytes));
       if (this.#options.random.below(2) === 0) kept = overwrite(kept, bytes.subarray(at, to), offset + at);
       at = to;

@@ -160,7 +160,7 @@ export class TestServer implements AsyncDisposable {
     const getActivity = (): number => this.#proxy.activity + this.#clock.turns + this.#clientClock.turns;
     // Without such clients no timer waits for a response, and the member's own work does not depend on the time.
     const turns = this.#clientClock.isUsed ? quietTurns : 1;
-    for (let quiet = 0, activity = getActivity(); quiet < turns; ) {
+    for (let quiet = 0, activity = getActivity(); quiet < turns;) {
       this.#assertOpen();
       await (quiet === 1 ? this.#proxy.flush() : nextTurn(systemClock));
       const before = activity;

@@ -50,14 +50,7 @@ export async function listenOptionsOf(
   reusePort: boolean,
 ): Promise<{ path: string } | { host: string; port: number }> {
   if (target.kind === "unix") return { path: target.path };
-  // Node.js supports `reusePort` since 22.12. Older versions silently ignore it.
   return { host: await resolveListenHost(target.host), port: target.port, ...(reusePort ? { reusePort: true } : {}) };
-}
-
-/** Returns whether the given Node.js version supports the `reusePort` option. */
-export function canReusePorts(version: string = process.versions.node): boolean {
-  const [major = 0, minor = 0] = version.split(".").map(Number);
-  return major > 23 || (major === 23 && minor >= 1) || (major === 22 && minor >= 12);
 }
 
 /** Resolves a host name to the address to bind. Prefers IPv4, because local clients usually connect to 127.0.0.1. */

@@ -107,7 +107,7 @@ export class ScriptedServer implements AsyncDisposable {
       session.on("close", () => this.#sessions.delete(session));
       session.on("error", () => undefined);
     });
-    this.#server.on("stream", (stream, headers) => {
+    this.#server.on("stream", (stream: ServerHttp2Stream, headers) => {
       stream.on("error", () => undefined);
       const path = String(headers[":path"]);
       const call = new ScriptedCall(path, stream, headers);

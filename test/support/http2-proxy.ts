@@ -1,12 +1,12 @@
 // An HTTP/2 proxy that, like HAProxy, changes no header and shares one upstream connection among its clients.
 import { once } from "node:events";
-import { connect, createServer } from "node:http2";
+import { connect, createServer, type ServerHttp2Stream } from "node:http2";
 import type { AddressInfo } from "node:net";
 
 /** Dispose of the proxy after its clients have closed. */
 export async function startHttp2Proxy(endpoint: string): Promise<{ readonly endpoint: string } & Disposable> {
   const upstream = connect(endpoint).on("error", () => undefined);
-  const proxy = createServer().on("stream", (stream, headers) => {
+  const proxy = createServer().on("stream", (stream: ServerHttp2Stream, headers) => {
     const forwarded = upstream.request(headers).on("error", () => stream.destroy());
     let trailers = {};
     stream.on("error", () => forwarded.destroy()).on("wantTrailers", () => stream.sendTrailers(trailers));

@@ -239,7 +239,7 @@ class Pipe {
     this.#sink = sink;
     this.#rule = rule;
     this.#onCut = onCut;
-    source.on("data", (bytes) => this.#take(bytes));
+    source.on("data", (bytes: Buffer) => this.#take(bytes));
     source.on("end", () => this.#take("end"));
     source.on("error", () => this.#take("reset"));
     sink.on("drain", () => source.resume());

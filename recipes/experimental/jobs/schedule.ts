@@ -441,7 +441,7 @@ export class Schedule
       .txn()
       .then(op.put(this.name, encodeRecord(record)))
       .else(op.keys(this.name));
-    for (let isWritten = false; !isWritten; ) {
+    for (let isWritten = false; !isWritten;) {
       const txn = write.if(compare(this.name).modRevision("==", this.#revision));
       const result = await retry(deadline, (signal) => leadership.commit(txn, { signal }));
       isWritten = result.succeeded;

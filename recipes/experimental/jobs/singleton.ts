@@ -159,7 +159,7 @@ export class Singleton
   async #run(): Promise<void> {
     const { signal } = this.#closing;
     let lostSession: unknown;
-    for (let failures = 0; !signal.aborted; ) {
+    for (let failures = 0; !signal.aborted;) {
       try {
         this.#report("waiting");
         const value = describeHolder(this.#client, this.#label, this.#scheduler?.details ?? { singleton: true });

@@ -137,7 +137,7 @@ export class DueIndex {
 
   /** Yields `first`, and if that is a full segment, the remaining keys up to `to` in groups of the same size. */
   async *#chunks(first: readonly KeyInfo[], to: string, deadline: WaitDeadline): AsyncGenerator<readonly KeyInfo[]> {
-    for (let page = first, limit = segmentSize; page.length > 0; ) {
+    for (let page = first, limit = segmentSize; page.length > 0;) {
       for (let at = 0; at < page.length; at += segmentSize) yield page.slice(at, at + segmentSize);
       const from = `${page.at(-1)!.key}\0`;
       if (page.length < limit || from >= to) return;

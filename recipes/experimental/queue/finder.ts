@@ -113,7 +113,7 @@ export class Finder {
   /** Scans for ready items after `key`, skipping unrelated keys. */
   async #readyAfter(key: string, count: number, { layout, deadline }: Search): Promise<readonly Candidate[]> {
     const found: Candidate[] = [];
-    for (let last: string | undefined = key; last !== undefined && found.length < count; ) {
+    for (let last: string | undefined = key; last !== undefined && found.length < count;) {
       const range = { ...layout.ready, from: layout.afterReady(last) };
       const keys: readonly KeyInfo[] = await retryRead(deadline, (signal) =>
         this.#client.kv.keys(range, { limit: pageSize, signal }),

@@ -77,7 +77,7 @@ async function scan(
   if (states.includes("ready")) ranges.push(layout.ready);
   const { revision } = await client.txn().then(op.keys(layout.marker)).commit({ signal });
   for (const { from: start, to } of ranges) {
-    for (let from: string | undefined = start; from !== undefined; ) {
+    for (let from: string | undefined = start; from !== undefined;) {
       const page: readonly KeyInfo[] = await client.kv.keys({ from, to }, { limit: pageSize, revision, signal });
       const found = page.find((info) => layout.recordOf(info)?.id === id);
       if (found !== undefined) return toStoredItem(layout, found);

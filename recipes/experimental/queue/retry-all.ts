@@ -74,7 +74,7 @@ export class RetryAll {
   async *#pages({ deadLetters }: QueueLayout, revision: bigint): AsyncGenerator<KeyInfo[]> {
     // "0" is the byte after "/".
     const to = `${deadLetters.slice(0, -1)}0`;
-    for (let from = deadLetters; ; ) {
+    for (let from = deadLetters; ;) {
       const keys = await this.#step((deadline) =>
         retryRead(deadline, (signal) => this.#context.client.kv.keys({ from, to }, { limit: pageSize, signal })),
       );

@@ -1,5 +1,5 @@
 // Exports an application's JSON Schema, which publishers check a release against before they write it.
-import type { Schema } from "@cfworker/json-schema";
+import type { SchemaObject as Schema } from "@cfworker/json-schema";
 import type { StandardSchema } from "../../../sdk/index.ts";
 import { type ConfigTree, findPaths, isTree, mergeTrees, type Path } from "../../config/config-tree.ts";
 import { jsonSchemaOf } from "../../config/json-schema.ts";

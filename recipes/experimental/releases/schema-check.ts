@@ -1,7 +1,7 @@
 // Evaluates a registered JSON Schema. The time that this takes depends on the schema, so only `schema-threads.ts` may
 // run it. It imports nothing from the SDK, so that a thread starts quickly.
 import { isDeepStrictEqual } from "node:util";
-import { type OutputUnit, type Schema, Validator } from "@cfworker/json-schema";
+import { type OutputUnit, type SchemaObject as Schema, Validator } from "@cfworker/json-schema";
 import { type ConfigTree, isTree, type Path, valueAt, withValueAt } from "../../config/config-tree.ts";
 import { branchesOf, childrenOf, compilePattern, parsePointer } from "../../config/json-schema.ts";
 import type { Requirements } from "./release-layout.ts";
@@ -39,7 +39,8 @@ export function checkSchema({ jsonSchema, below, above }: Requirements, job: Sch
     const merged = supplied.reduce((tree, path) => withValueAt(tree, path, null), values);
     const root = JSON.parse(JSON.stringify(jsonSchema), dropForeignPatterns) as Schema;
     const relaxed = { ...relax(root, [...supplied, ...opaque], root), $defs: root["$defs"] };
-    const { errors } = new Validator(JSON.parse(JSON.stringify(relaxed)) as Schema, "2020-12", false).validate(merged);
+    const validator = new Validator(JSON.parse(JSON.stringify(relaxed)) as Schema, { shortCircuit: false });
+    const { errors } = validator.validate(merged);
     const visible = opaque.reduce((tree, path) => withValueAt(tree, path, null), values);
     const namedKeys = additions.filter((path) => isNamed(path, [root], root));
     return { problems: problemsOf(errors), unknownKeys: unknownKeysOf(visible, [root], root, []), namedKeys };
@@ -86,9 +87,10 @@ function relax(schema: Schema, paths: readonly Path[], root: Schema): Schema {
   if (paths.some((path) => path.length === 0)) return {};
   const { $ref, oneOf, anyOf, allOf = [], ...own } = schema as Schema;
   const target = $ref?.startsWith("#") ? (valueAt(root, parsePointer($ref)) as Schema | undefined) : undefined;
+  const relaxPart = (part: unknown): Schema => relax(part as Schema, paths, root);
   // A branch that depends on an unknown value can no longer be excluded, so `oneOf` becomes `anyOf`.
-  const unions = [oneOf, anyOf].flatMap((union) => (union ? { anyOf: union.map((s) => relax(s, paths, root)) } : []));
-  const parts = [...allOf, ...(target === undefined ? [] : [target])].map((part) => relax(part, paths, root));
+  const unions = [oneOf, anyOf].flatMap((union) => (union ? { anyOf: union.map(relaxPart) } : []));
+  const parts = [...allOf, ...(target === undefined ? [] : [target])].map(relaxPart);
   const result: Schema = { ...own, allOf: [...parts, ...unions], ...(target === undefined && $ref && { $ref }) };
   // These keywords could depend on a value that only the instances know, so the publisher cannot evaluate them.
   for (const keyword of ["if", "not", "uniqueItems", "contains", "patternProperties"]) delete result[keyword];

@@ -279,7 +279,7 @@ export class Shards<State = void> extends ShardMap {
   async #untilStopped(): Promise<void> {
     await this.changed.until(() => this.#leaving.signal.aborted && this.#pool.runs.size === 0, undefined);
     // Thousands of releases take longer than the timeout, so it limits only the time without progress.
-    for (let owned = Number.POSITIVE_INFINITY; this.#pool.ownedCount < owned; ) {
+    for (let owned = Number.POSITIVE_INFINITY; this.#pool.ownedCount < owned;) {
       owned = this.#pool.ownedCount;
       if (await waitAtMost(this.client.clock, this.#left, cleanupTimeoutMs, undefined)) return;
     }

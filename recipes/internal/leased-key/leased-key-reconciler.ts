@@ -460,7 +460,7 @@ export class LeasedKeyReconciler<C> {
    */
   async #ifOwn(session: Session, known: bigint | undefined, step: Op<unknown>): Promise<bigint | undefined> {
     const { key } = this.#options;
-    for (let at = known; at !== undefined && session.lost === undefined; ) {
+    for (let at = known; at !== undefined && session.lost === undefined;) {
       const attempt = session.client.txn().if(compare(key).modRevision("==", at)).then(step);
       const result = await this.#send(attempt.else(op.get(key, { codec: bytesCodec })), session);
       if (result.succeeded) return result.revision;

@@ -55,7 +55,7 @@ export async function readAhead(
     ? []
     : [new Promise<void>((resolve) => (timer = systemClock.setTimer(maxReadAheadMs, resolve, { ref: true })))];
   try {
-    for (let size = 0; ; ) {
+    for (let size = 0; ;) {
       const next = reader.read();
       const waiting = isStatic ? next : Promise.race([next, ...late]);
       const read = await raceAbort(waiting, signal);

@@ -38,10 +38,8 @@ const decoders = new Map<string, readonly (() => Transform)[]>([
   ["x-gzip", [createUnzip]],
   ["deflate", [addZlibHeader, createUnzip]],
   ["br", [createUnbrotli]],
+  ["zstd", [() => zlib.createZstdDecompress()]],
 ]);
-// Since Node.js 22.15.
-const { createZstdDecompress } = zlib as { createZstdDecompress?: () => Transform };
-if (createZstdDecompress !== undefined) decoders.set("zstd", [() => createZstdDecompress()]);
 
 export function toResponse(message: IncomingMessage, request: OutgoingRequest, isRedirected: boolean): Response {
   const { statusCode: status = 0, statusMessage: statusText = "", rawHeaders } = message;

@@ -42,8 +42,7 @@ export type InstanceRequestResult = "done" | "unconfirmed" | "removed" | "unsupp
 export type InstanceRef = Pick<ServiceInstance, "service" | "key" | "address" | "registrationId">;
 
 export type InstanceRequest =
-  | { readonly ask: "drain" | "resume" }
-  | { readonly ask: "weight"; readonly weight: number };
+  { readonly ask: "drain" | "resume" } | { readonly ask: "weight"; readonly weight: number };
 
 /** Lease TTL of a resume request for a process that has no key. */
 const messageTtl = "10s";

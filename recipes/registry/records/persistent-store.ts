@@ -104,7 +104,7 @@ export async function changeState(
   change: (stored: StoredState) => PersistentState | Promise<PersistentState>,
   { signal, leadership }: { readonly signal: AbortSignal; readonly leadership?: Leadership },
 ): Promise<void> {
-  for (let isApplied = false, conflicts = 0; ; ) {
+  for (let isApplied = false, conflicts = 0; ;) {
     const stored = await readState(client, ref, signal);
     const desired = isApplied ? stored : await change(stored);
     const writes = [

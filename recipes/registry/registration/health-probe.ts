@@ -64,7 +64,7 @@ export class HealthProbe {
 
   async #run(): Promise<void> {
     const { signal } = this.#ending;
-    for (let failures = 0; !signal.aborted; ) {
+    for (let failures = 0; !signal.aborted;) {
       await this.#limit(async () => {
         this.#failure = await this.#runOnce();
       }, signal);

@@ -103,14 +103,7 @@ export interface RegisterOptions extends CallOptions {
  * - `closed`: {@link Registration.close} was called. Final.
  */
 export type RegistrationState =
-  | "registering"
-  | "registered"
-  | "suspended"
-  | "unhealthy"
-  | "drained"
-  | "replaced"
-  | "failed"
-  | "closed";
+  "registering" | "registered" | "suspended" | "unhealthy" | "drained" | "replaced" | "failed" | "closed";
 
 /** How long the removal of the endpoint key waits for the status key. A store that is out of space rejects only the latter. */
 const statusWaitMs = 500;

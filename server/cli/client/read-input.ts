@@ -26,7 +26,7 @@ export function readLimitedFile(path: string, maxBytes = maxInputBytes): Buffer 
   const descriptor = openSync(path, "r");
   try {
     const [chunks, buffer] = [[] as Buffer[], Buffer.alloc(chunkBytes)];
-    for (let bytes = 0; bytes <= maxBytes; ) {
+    for (let bytes = 0; bytes <= maxBytes;) {
       const count = readSync(descriptor, buffer);
       if (count === 0) return Buffer.concat(chunks);
       chunks.push(Buffer.from(buffer.subarray(0, count)));

@@ -102,7 +102,7 @@ const maxWords = 1000;
 export function splitWords(line: string): string[] {
   const words: string[] = [];
   let word: string | undefined;
-  for (let at = 0; at < line.length; ) {
+  for (let at = 0; at < line.length;) {
     const letter = line[at]!;
     if (letter === '"') {
       const { text, end } = readQuoted(line, at);
@@ -148,7 +148,7 @@ const simpleEscapes: { readonly [letter: string]: string } = {
  */
 function readQuoted(line: string, start: number): { readonly text: string; readonly end: number } {
   const bytes: Buffer[] = [];
-  for (let at = start + 1; at < line.length; ) {
+  for (let at = start + 1; at < line.length;) {
     const letter = line[at]!;
     if (letter === '"') return { text: fromBytes(Buffer.concat(bytes)), end: at + 1 };
     if (letter !== "\\") {

@@ -1,7 +1,6 @@
 // Runs the program of `config exec`, and restarts it when its variables change.
 import { isDeepStrictEqual } from "node:util";
 import { systemClock } from "../../../sdk/internal/clock.ts";
-import { createDeferred } from "../../lib/deferred.ts";
 import { raceTimeout } from "../../lib/sleep.ts";
 import type { Environment } from "../client/flag-values.ts";
 import { Program, terminationSignals } from "../process/program.ts";
@@ -17,7 +16,7 @@ export interface SupervisorOptions {
 
 /** Presents successive runs of a program as one. `ended` resolves at the first exit that is not part of a restart. */
 export class Supervisor {
-  readonly #end = createDeferred<number>();
+  readonly #end = Promise.withResolvers<number>();
   readonly ended: Promise<number> = this.#end.promise;
   readonly #options: SupervisorOptions;
   #run: { readonly program: Program; readonly environment: Environment; readonly startedAtMs: number } | undefined;

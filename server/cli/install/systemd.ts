@@ -64,7 +64,7 @@ export async function waitForUnit(
   report: (message: string) => void,
 ): Promise<"ready" | "exited" | "sidecar failed" | "timed out"> {
   const seen = new Set<string>();
-  for (const deadlineMs = performance.now() + timeoutMs; performance.now() < deadlineMs; ) {
+  for (const deadlineMs = performance.now() + timeoutMs; performance.now() < deadlineMs;) {
     await sleep(systemClock, pollIntervalMs);
     const state = await unitState();
     const { ActiveState: active, SubState: sub, Job: job } = state;

@@ -125,7 +125,7 @@ export const flagGroups: readonly FlagGroup[] = [
         "20s",
         "Time to wait for a ping response before closing the connection.",
       ),
-      used("socket-reuse-port", "boolean", "false", "Set SO_REUSEPORT on listeners. Requires Node.js 22.12 or later."),
+      used("socket-reuse-port", "boolean", "false", "Set SO_REUSEPORT on listeners."),
       noEffect(
         "socket-reuse-address",
         "boolean",

@@ -18,7 +18,7 @@ import type { TokenSettings } from "../../services/auth/auth-components.ts";
 import { type JwtSignMethod, jwtSignMethods } from "../../services/auth/jwt-sign-methods.ts";
 import { defaultKeepalive } from "../../transport/http2/keepalive.ts";
 import { defaultLimits } from "../../transport/limits.ts";
-import { canReusePorts, parseListenUrl } from "../../transport/listen-url.ts";
+import { parseListenUrl } from "../../transport/listen-url.ts";
 import type { Environment } from "../client/flag-values.ts";
 import { developmentUrls } from "./development-urls.ts";
 import { parseEnvironment } from "./environment.ts";
@@ -173,7 +173,7 @@ function resolveMember(
     clientTls: resolveTls(table, "client", problems),
     peerTls: resolveTls(table, "peer", problems),
     verifyPeerAddresses: !table.boolean("peer-skip-client-san-verification"),
-    ...resolveConnections(table, warnings),
+    ...resolveConnections(table),
     heartbeatIntervalMs: table.integer("heartbeat-interval"),
     electionTimeoutMs: table.integer("election-timeout"),
     maxTxnOps: table.integer("max-txn-ops"),
@@ -411,7 +411,7 @@ const pingIntervalMsOfGrpc = 300_000;
 
 type ConnectionSettings = Pick<MemberConfig, "keepalive" | "maxConcurrentStreams" | "reusePort">;
 
-function resolveConnections(table: SettingsTable, warnings: string[]): ConnectionSettings {
+function resolveConnections(table: SettingsTable): ConnectionSettings {
   const minMs = table.durationMs("grpc-keepalive-min-time");
   const intervalMs = table.durationMs("grpc-keepalive-interval");
   const timeoutMs = table.durationMs("grpc-keepalive-timeout");
@@ -419,13 +419,6 @@ function resolveConnections(table: SettingsTable, warnings: string[]): Connectio
   const hasOwnPings = intervalMs > 0 && timeoutMs > 0;
   const { serverPingAfterMs, serverPingTimeoutMs } = defaultKeepalive;
   const streams = table.integer("max-concurrent-streams");
-  const wantsPorts = table.boolean("socket-reuse-port");
-  if (wantsPorts && !canReusePorts()) {
-    const label = table.label("socket-reuse-port");
-    warnings.push(
-      `${label}=true has no effect: SO_REUSEPORT requires Node.js 22.12 or later, running ${process.version}`,
-    );
-  }
   return {
     keepalive: {
       clientPingIntervalMinMs: minMs > 0 ? minMs : pingIntervalMsOfGrpc,
@@ -433,7 +426,7 @@ function resolveConnections(table: SettingsTable, warnings: string[]): Connectio
       serverPingTimeoutMs: hasOwnPings ? timeoutMs : serverPingTimeoutMs,
     },
     maxConcurrentStreams: streams > 0 ? Math.min(streams, defaultLimits.maxStreams) : defaultLimits.maxStreams,
-    reusePort: wantsPorts && canReusePorts(),
+    reusePort: table.boolean("socket-reuse-port"),
   };
 }
 

@@ -56,7 +56,7 @@ export class RaftLog {
     this.#durableCommit = this.#committed;
     this.#unstable = new Unstable(lastIndex);
     this.#lastTerm = this.#knownTerm(lastIndex);
-    for (let low = this.#applying + 1; low <= lastIndex; ) {
+    for (let low = this.#applying + 1; low <= lastIndex;) {
       const entries = reader.entries(low, lastIndex + 1, maxScanBytes);
       assert(typeof entries !== "string", () => `failed to read unapplied entry ${low}: ${entries}`);
       this.#trackConfChanges(entries);

@@ -39,8 +39,7 @@ export type ReadRequestOutcome =
   | { readonly kind: "rejected"; readonly reason: "no-leader" | "too-many-reads" };
 
 export type Outcome<Rejection> =
-  | { readonly kind: "accepted" }
-  | { readonly kind: "rejected"; readonly reason: Rejection };
+  { readonly kind: "accepted" } | { readonly kind: "rejected"; readonly reason: Rejection };
 
 const noMessages: readonly Message[] = [];
 const acceptedOutcome = { kind: "accepted" } as const;

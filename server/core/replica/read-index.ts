@@ -1,7 +1,6 @@
 // Implements linearizable reads: waits until this member has applied every write that was acknowledged before the read
 // started (Raft dissertation §6.4). Reads in the same event loop turn share one round trip to a quorum.
 import type { Clock, Timer } from "../../lib/clock.ts";
-import { createDeferred, type Deferred } from "../../lib/deferred.ts";
 import type { Counter, Metrics } from "../../lib/metrics/metrics.ts";
 import type { RawNode } from "../raft/raw-node.ts";
 import type { ReadState } from "../raft/ready.ts";
@@ -24,7 +23,7 @@ export interface ReadIndexOptions {
 
 /** Reads that share one ReadIndex request. */
 interface Batch {
-  readonly deferred: Deferred<void>;
+  readonly deferred: PromiseWithResolvers<void>;
   readonly deadlineMs: number;
   /** Whether the batch has been counted as slow. */
   isSlow: boolean;
@@ -65,7 +64,7 @@ export class ReadIndex {
     if (this.#isClosed) return Promise.reject(new ReplicaError("stopped"));
     if (this.#unrequested === undefined) {
       const deadlineMs = this.#options.clock.nowMs() + this.#options.timeoutMs;
-      this.#unrequested = { deferred: createDeferred<void>(), deadlineMs, isSlow: false };
+      this.#unrequested = { deferred: Promise.withResolvers<void>(), deadlineMs, isSlow: false };
       this.#options.schedule();
       this.#timer ??= this.#options.clock.setTimer(checkMs, () => this.#onTimer());
     }

@@ -67,7 +67,7 @@ export function* applyDeleteRange(
   const { mvcc } = state;
   const previous = new KeyValueBlocks(previousField, budget);
   let deleted = 0;
-  for (let rest: KeyRange | undefined = operation.range; rest !== undefined; ) {
+  for (let rest: KeyRange | undefined = operation.range; rest !== undefined;) {
     const versions: readonly KeyVersion[] = yield* mvcc.versionsIn(rest, mvcc.tableRevision, budget, deleteChunkKeys);
     for (const version of versions) {
       const bytesBefore = previous.sizeBytes;

@@ -75,11 +75,7 @@ export interface TxnOperation {
 
 /** An operation in a txn. `empty` represents a RequestOp whose oneof is not set. */
 export type Operation =
-  | RangeOperation
-  | PutOperation
-  | DeleteRangeOperation
-  | TxnOperation
-  | { readonly kind: "empty" };
+  RangeOperation | PutOperation | DeleteRangeOperation | TxnOperation | { readonly kind: "empty" };
 
 export interface LeaseCheckpoint {
   readonly id: bigint;

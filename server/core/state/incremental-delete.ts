@@ -113,7 +113,7 @@ export class IncrementalDelete {
   *#deleteAll(nextChunk: NextChunk, budget: WorkBudget, previous: KeyValueBlocks | undefined): Steps<number> {
     let deleted = 0;
     let chunk = yield* nextChunk();
-    for (let at = 0; chunk !== undefined || this.#early.size > 0; ) {
+    for (let at = 0; chunk !== undefined || this.#early.size > 0;) {
       if (at === chunk?.length) {
         chunk = yield* nextChunk();
         at = 0;

@@ -211,7 +211,7 @@ export class RangeRead {
   }
 
   *#copy(versions: readonly KeyVersion[], keyValues: KeyValueBlocks, budget: WorkBudget): Steps<void> {
-    for (let next = 0; next < versions.length && !this.#hasMore; ) {
+    for (let next = 0; next < versions.length && !this.#hasMore;) {
       next = this.#copyStep(versions, next, keyValues, budget);
       if (next < versions.length && !this.#hasMore) yield;
     }

@@ -390,7 +390,7 @@ function overlayDump(base: TableDump, tables: readonly TableName[], changes: rea
       let encoder = new BatchEncoder();
       /** Emits the overlay up to and including `row`, then `row` unless the overlay replaces it. */
       function* advanceTo(row: TableChange | undefined): Generator<Uint8Array> {
-        for (let isDone = false; !isDone; ) {
+        for (let isDone = false; !isDone;) {
           const order = next === undefined ? 1 : row === undefined ? -1 : compare(next, row);
           const newest = order <= 0 ? next : row;
           if (newest?.value !== undefined) encoder.add(newest);

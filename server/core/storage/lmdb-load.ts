@@ -25,7 +25,7 @@ export async function loadRows(dir: string, chunks: AsyncIterable<Uint8Array>, l
   let loadedBytes = 0;
   /** Copies each chunk, because transferring a buffer to the thread detaches it from its owner. */
   async function* nextBatch(): AsyncIterable<Chunk> {
-    for (let bytes = 0; bytes < transactionBytes; ) {
+    for (let bytes = 0; bytes < transactionBytes;) {
       const next = await source.next();
       isDone = next.done === true;
       if (next.done) return;

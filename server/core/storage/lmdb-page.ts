@@ -128,7 +128,7 @@ export class Page {
     let low = first;
     let lowCommonBytes = 0;
     let highCommonBytes = 0;
-    for (let high = this.count; low < high; ) {
+    for (let high = this.count; low < high;) {
       const middle = (low + high) >>> 1;
       const order = this.#compareFrom(Math.min(lowCommonBytes, highCommonBytes), middle, key);
       if (order === 0) return middle;

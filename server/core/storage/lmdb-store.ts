@@ -6,7 +6,6 @@ import { rm } from "node:fs/promises";
 import { assert } from "../../lib/assert.ts";
 import type { ByteString } from "../../lib/byte-string.ts";
 import type { Clock } from "../../lib/clock.ts";
-import { createDeferred } from "../../lib/deferred.ts";
 import { type Logger, silentLogger } from "../../lib/logger.ts";
 import type { Histogram, Metrics } from "../../lib/metrics/metrics.ts";
 import { nextTurn } from "../../lib/sleep.ts";
@@ -187,7 +186,7 @@ export class LmdbStore implements TableStore {
     const opened = await writer.read({ kind: "dump-open", dumpId, tables });
     assert(opened.kind === "opened", "unexpected response from the writer thread");
     let isClosed = false;
-    const closed = createDeferred<void>();
+    const closed = Promise.withResolvers<void>();
     this.#dumps.add(closed.promise);
     return {
       pages: opened.pages,
@@ -200,7 +199,7 @@ export class LmdbStore implements TableStore {
         };
         // The worker fills one buffer while the caller uses the other.
         let spare = new ArrayBuffer(0);
-        for (let next = read(true, new ArrayBuffer(0)); ; ) {
+        for (let next = read(true, new ArrayBuffer(0)); ;) {
           const response = await next;
           if (response.kind !== "chunk" || response.length === 0) return;
           next = read(false, spare);

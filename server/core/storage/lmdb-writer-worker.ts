@@ -6,7 +6,6 @@ import { statSync, truncateSync } from "node:fs";
 import { join } from "node:path";
 import { parentPort, workerData } from "node:worker_threads";
 import { assert } from "../../lib/assert.ts";
-import { createDeferred, type Deferred } from "../../lib/deferred.ts";
 import { fsyncAfterDsync, systemDisk } from "../../lib/system/system-disk.ts";
 import { lowerThreadPriority } from "../../lib/system/system-thread.ts";
 import { type DumpPages, StorageError, type StorageErrorCode } from "./backend.ts";
@@ -52,7 +51,7 @@ interface Dump {
 }
 
 interface Writing {
-  readonly end: Deferred<void>;
+  readonly end: PromiseWithResolvers<void>;
   readonly committed: Promise<void>;
 }
 
@@ -69,7 +68,7 @@ if (port !== null) {
 
   const beginWrite = (): void => {
     assert(writing === undefined, "a write batch is already open");
-    const end = createDeferred<void>();
+    const end = Promise.withResolvers<void>();
     // Keep the transaction open until `end` settles, because its chunks arrive in later messages.
     const committed = root.transactionSync(() => end.promise, synchronousCommit) as unknown as Promise<void>;
     // Avoid an unhandled rejection; `endWrite` awaits this promise.

@@ -2,7 +2,6 @@
 // request.
 import type { Worker } from "node:worker_threads";
 import { assert } from "../../lib/assert.ts";
-import { createDeferred, type Deferred } from "../../lib/deferred.ts";
 import type { Logger } from "../../lib/logger.ts";
 import { startThread } from "../../lib/system/system-thread.ts";
 import { StorageError } from "./backend.ts";
@@ -21,7 +20,7 @@ type Success = Exclude<WriterResponse, { kind: "failed" }>;
 export class LmdbWriter {
   readonly #dir: string;
   readonly #logger: Logger;
-  readonly #waiting: Deferred<Success>[] = [];
+  readonly #waiting: PromiseWithResolvers<Success>[] = [];
   #isBatchOpen = false;
   #worker: Worker | undefined;
   /** Set when the worker has exited. It is not replaced, because the read transactions of open dumps ended with it. */
@@ -92,7 +91,7 @@ export class LmdbWriter {
     if (this.#isClosed) throw new StorageError("io", "the store is closed");
     if (this.#failure !== undefined) throw this.#failure;
     const worker = this.#startedWorker();
-    const response = createDeferred<Success>();
+    const response = Promise.withResolvers<Success>();
     this.#waiting.push(response);
     worker.postMessage(request, "buffer" in request ? [request.buffer] : []);
     return response.promise;

@@ -213,7 +213,7 @@ function applyMask(bytes: Buffer, start: number, end: number, mask: number): voi
  * @param fileOffset The file offset of `bytes[0]`.
  */
 function hasGap(bytes: Buffer, start: number, end: number, fileOffset: number, maxBits: number): boolean {
-  for (let from = start; from < end; ) {
+  for (let from = start; from < end;) {
     const to = Math.min(end, from + sectorBytes - ((fileOffset + from) % sectorBytes));
     if (hasFewBits(bytes, from, to, maxBits)) return true;
     from = to;

@@ -83,7 +83,7 @@ export class SegmentPool {
   async #makeSpare(): Promise<void> {
     const { disk, dir, segmentBytes, logger } = this.#options;
     const path = join(dir, spareName);
-    for (let isWarned = false; ; ) {
+    for (let isWarned = false; ;) {
       try {
         this.#spare = await createZeroedFile(disk, path, segmentBytes);
         this.#isShort = false;

@@ -7,7 +7,6 @@
 import { createHash } from "node:crypto";
 import { dirname, join } from "node:path";
 import type { Clock } from "../../lib/clock.ts";
-import { createDeferred } from "../../lib/deferred.ts";
 import type { Disk, DiskFile } from "../../lib/disk.ts";
 import { nextTurn } from "../../lib/sleep.ts";
 import { Spool, type SpoolSource } from "../../lib/spool.ts";
@@ -193,7 +192,7 @@ class ReceivedFile implements IncomingSnapshot, SnapshotFile {
   #filledBytes = 0;
   #writing: Promise<void> = Promise.resolve();
   /** Resolved when the file grows or its state changes. */
-  #changed = createDeferred<void>();
+  #changed = Promise.withResolvers<void>();
 
   constructor(disk: Disk, path: string, mode: "create" | "existing", clock: Clock) {
     this.#disk = disk;
@@ -205,7 +204,7 @@ class ReceivedFile implements IncomingSnapshot, SnapshotFile {
   }
 
   async addRaw(bytes: Uint8Array): Promise<void> {
-    for (let at = 0; at < bytes.length; ) {
+    for (let at = 0; at < bytes.length;) {
       this.#blocks ??= [Buffer.allocUnsafe(blockBytes), Buffer.allocUnsafe(blockBytes)];
       const part = bytes.subarray(at, at + blockBytes - this.#filledBytes);
       this.#blocks[0].set(part, this.#filledBytes);
@@ -266,7 +265,7 @@ class ReceivedFile implements IncomingSnapshot, SnapshotFile {
     signal?.addEventListener("abort", () => this.#notify());
     // A buffer per chunk would produce hundreds of megabytes of garbage, whose collection would delay client requests.
     let memory = Buffer.allocUnsafe(lengthBytes);
-    for (let at = 0; ; ) {
+    for (let at = 0; ;) {
       const length = (await this.#read(at, lengthBytes, memory, signal)).readUInt32LE(0);
       if (length === 0) return;
       if (length > maxSnapshotChunkBytes) throw this.#corrupt(`invalid chunk length ${length}`);
@@ -293,7 +292,7 @@ class ReceivedFile implements IncomingSnapshot, SnapshotFile {
 
   #notify(): void {
     this.#changed.resolve();
-    this.#changed = createDeferred();
+    this.#changed = Promise.withResolvers();
   }
 
   abort(): Promise<void> {

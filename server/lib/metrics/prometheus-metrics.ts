@@ -1,6 +1,6 @@
 // The Prometheus implementation of the Metrics interface. Metrics use etcd's names where it has an equivalent, so that
 // etcd dashboards and alerts work. Every metric must be declared in metric-descriptions.ts.
-import { type IntervalHistogram, monitorEventLoopDelay } from "node:perf_hooks";
+import { type ELDHistogram, monitorEventLoopDelay } from "node:perf_hooks";
 import prometheus from "prom-client";
 import { BucketCounts } from "./bucket-counts.ts";
 import { type Description, descriptions } from "./metric-descriptions.ts";
@@ -41,7 +41,7 @@ export class PrometheusMetrics implements Metrics {
    * single put. Counters and gauges are therefore updated once per scrape.
    */
   readonly #flushers: (() => void)[] = [];
-  readonly #loopDelay: IntervalHistogram | undefined;
+  readonly #loopDelay: ELDHistogram | undefined;
 
   /**
    * @param options.hasOwnProcess Also export process and Node.js metrics. Their collectors cannot be stopped. Default:
@@ -141,7 +141,7 @@ export class PrometheusMetrics implements Metrics {
     this.#refreshers.push(refresh);
   }
 
-  #refreshLoopDelay(loopDelay: IntervalHistogram): void {
+  #refreshLoopDelay(loopDelay: ELDHistogram): void {
     for (const [quantile, percentile] of [
       ["0.5", 50],
       ["0.99", 99],

@@ -112,7 +112,7 @@ export function openLogFile(
     }
     try {
       // A nearly full disk accepts part of a line, and reports the error on the next write.
-      for (let at = 0; at < bytes.length; ) {
+      for (let at = 0; at < bytes.length;) {
         const written = writeSync(descriptor, bytes, at);
         sizeBytes += written;
         at += written;

@@ -4,8 +4,6 @@
 import type { Worker } from "node:worker_threads";
 import { ReplicaError } from "../../core/replica/errors.ts";
 import type { Clock, Timer } from "../../lib/clock.ts";
-import type { Deferred } from "../../lib/deferred.ts";
-import { createDeferred } from "../../lib/deferred.ts";
 import { startThread } from "../../lib/system/system-thread.ts";
 import { addressOf, type ConnectionInfo } from "../../transport/call-context.ts";
 import { AccessError } from "./access-error.ts";
@@ -78,7 +76,7 @@ export class Passwords {
   #submit(request: PasswordRequest, user: string, caller: PasswordCaller): Promise<PasswordResult> {
     if (this.#isClosed) throw new ReplicaError("stopped");
     const deadlineMs = this.#options.clock.nowMs() + this.#options.timeoutMs;
-    const result = createDeferred<PasswordResult>();
+    const result = Promise.withResolvers<PasswordResult>();
     const { peer, connection, signal } = caller;
     const commonName = connection?.clientCertificate?.commonName ?? "";
     this.#queue.add({ request, peer, commonName, user, waiters: [{ result, signal, deadlineMs }] });
@@ -157,7 +155,7 @@ const maxIdleMs = 5000;
 
 /** A call that is waiting for a job's result. */
 interface PasswordWaiter {
-  readonly result: Deferred<PasswordResult>;
+  readonly result: PromiseWithResolvers<PasswordResult>;
   readonly signal: AbortSignal;
   /** The time after which the caller is assumed to have given up, on the monotonic clock. */
   readonly deadlineMs: number;

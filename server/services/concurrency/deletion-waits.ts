@@ -4,7 +4,6 @@
 import type { WatchHub } from "../../core/watch/watch-hub.ts";
 import type { ByteString } from "../../lib/byte-string.ts";
 import type { Clock } from "../../lib/clock.ts";
-import { createDeferred } from "../../lib/deferred.ts";
 import { raceTimeout } from "../../lib/sleep.ts";
 import type { CallContext } from "../../transport/call-context.ts";
 import { Pacer, stepAllowance } from "../../transport/pacer.ts";
@@ -65,7 +64,7 @@ export class DeletionWaits {
   /** The watcher is charged to the caller, like that of the watch that it replaces. */
   async #watch(key: ByteString, { user, signal, connection }: CallContext): Promise<void> {
     const { hub, clock, waitingCalls } = this.#options;
-    const ended = createDeferred<void>();
+    const ended = Promise.withResolvers<void>();
     const end = (): void => ended.resolve();
     // Any response but the confirmation ends the wait: the event, a rejection or a cancellation.
     const onResponse = (): void => {

@@ -77,7 +77,7 @@ export class JsonValues {
 
   #split(chunk: string, values: string[]): void {
     let start = 0;
-    for (let at = 0; at < chunk.length; ) {
+    for (let at = 0; at < chunk.length;) {
       if (this.#begun === undefined) {
         at = skip(spaces, chunk, at);
         if (at === chunk.length) return;

@@ -7,7 +7,6 @@ import {
   HealthDefinition,
 } from "../../../proto/gen/health/v1/health.ts";
 import { AbortError } from "../../lib/abort.ts";
-import { createDeferred, type Deferred } from "../../lib/deferred.ts";
 import { type BoundService, bindService } from "./bound-service.ts";
 import type { Interceptor } from "./interceptor.ts";
 
@@ -16,7 +15,7 @@ const path = (method: string): string => `/${HealthDefinition.fullName}/${method
 /** The member's serving status, with change notification. */
 export class ServingState {
   #isServing = true;
-  #changed: Deferred<void> = createDeferred();
+  #changed: PromiseWithResolvers<void> = Promise.withResolvers();
 
   get isServing(): boolean {
     return this.#isServing;
@@ -31,7 +30,7 @@ export class ServingState {
     if (this.#isServing === isServing) return;
     this.#isServing = isServing;
     this.#changed.resolve();
-    this.#changed = createDeferred();
+    this.#changed = Promise.withResolvers();
   }
 }
 
@@ -47,7 +46,7 @@ export function createHealthService(serving: ServingState, interceptor: Intercep
       return response();
     }),
     watch: interceptor.stream(path("Watch"), async function* ({ service }, { signal }) {
-      const aborted = createDeferred<void>();
+      const aborted = Promise.withResolvers<void>();
       signal.addEventListener("abort", () => aborted.resolve());
       if (service !== "") yield { status: HealthCheckResponse_ServingStatus.SERVICE_UNKNOWN };
       while (!signal.aborted) {

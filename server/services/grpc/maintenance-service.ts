@@ -146,7 +146,7 @@ export async function* streamSnapshot(
   let remainingBytes = snapshot.sizeBytes;
   try {
     for await (const chunk of snapshot.chunks()) {
-      for (let at = 0; at < chunk.length; ) {
+      for (let at = 0; at < chunk.length;) {
         // Authorize each message, because the caller may lose the root role while the snapshot is taken or
         // downloaded.
         caller.check("root");

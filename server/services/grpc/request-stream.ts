@@ -1,6 +1,5 @@
 // Delivers a call's request messages to a callback, with backpressure. Uses push mode if the transport supports it,
 // which avoids a promise per message, and async iteration otherwise.
-import { createDeferred, type Deferred } from "../../lib/deferred.ts";
 import { type MessageSink, type PushSource, pushTo } from "../../transport/grpc/push-source.ts";
 
 export interface RequestStreamOptions<Message> {
@@ -55,11 +54,11 @@ export class RequestStream<Message> implements MessageSink<Message> {
   }
 
   async #iterate(source: AsyncIterable<Message>): Promise<void> {
-    let ready: Deferred<void> | undefined;
+    let ready: PromiseWithResolvers<void> | undefined;
     this.onReady = () => ready?.resolve();
     try {
       for await (const message of source) {
-        ready = createDeferred();
+        ready = Promise.withResolvers();
         if (!this.write(message) && !this.#isEnded) await ready.promise;
         if (this.#isEnded) return;
       }

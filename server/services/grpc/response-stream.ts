@@ -2,7 +2,6 @@
 // reading, so unsent messages stay in the service's own queue. Uses push mode if the transport supports it, which
 // avoids a promise per message, and async iteration otherwise.
 import { AbortError } from "../../lib/abort.ts";
-import { createDeferred, type Deferred } from "../../lib/deferred.ts";
 import { queueMicrotask } from "../../lib/microtask.ts";
 import { withoutStack } from "../../lib/without-stack.ts";
 import { type MessageSink, type PushSource, pushTo } from "../../transport/grpc/push-source.ts";
@@ -32,7 +31,7 @@ export class ResponseStream<Message> implements PushSource<Message> {
   readonly #onAbort = (): void => this.end(withoutStack(() => new AbortError("the stream was cancelled")));
   #sink: MessageSink<Message> | undefined;
   /** Set while the async iterator is waiting for a message. */
-  #waiting: Deferred<void> | undefined;
+  #waiting: PromiseWithResolvers<void> | undefined;
   #isScheduled = false;
   #isBlocked = false;
   #isFinishing = false;
@@ -135,7 +134,7 @@ export class ResponseStream<Message> implements PushSource<Message> {
           continue;
         }
         if (this.#isFinishing) return;
-        this.#waiting = createDeferred();
+        this.#waiting = Promise.withResolvers();
         await this.#waiting.promise;
         this.#waiting = undefined;
       }

@@ -9,7 +9,6 @@ import {
 } from "../../../recipes/registry/records/config-report.ts";
 import { truncateOutput } from "../../../recipes/registry/records/state-record.ts";
 import { bytesCodec, type CallOptions, type Client } from "../../../sdk/index.ts";
-import { groupBy } from "../../lib/collections/group-by.ts";
 import { mapConcurrently } from "../../lib/map-concurrently.ts";
 import { shellQuotePositional } from "../../lib/shell-quote.ts";
 import { type Finding, finding } from "./finding.ts";
@@ -47,7 +46,7 @@ async function checkReports(client: Client, prefix: string, options: CallOptions
   // Without a lease, no running instance stands behind the report.
   const problems = items.flatMap(({ leaseId, value }) => (leaseId === 0n ? [] : (readConfigReport(value) ?? [])));
   const name = truncateOutput(withoutPrefix(prefix.slice(0, -configReportInfix.length), client.servicePrefix));
-  return [...groupBy(problems, (problem) => JSON.stringify(problem)).values()]
+  return [...Map.groupBy(problems, (problem) => JSON.stringify(problem)).values()]
     .sort((a, b) => b.length - a.length)
     .slice(0, maxFindingsPerService)
     .map((same) => toFinding(client, name, same[0]!, same.length));

@@ -41,7 +41,7 @@ export class NameScan {
   async read(prefix: string): Promise<void> {
     const start = byteStringFrom(Buffer.from(prefix));
     const end = endOfPrefix(start);
-    for (let from = start || "\0"; from.startsWith(start); ) {
+    for (let from = start || "\0"; from.startsWith(start);) {
       if (this.#pages++ >= maxPages || this.names.size > maxNames) {
         this.isTruncated = true;
         return;

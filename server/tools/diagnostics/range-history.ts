@@ -61,7 +61,7 @@ async function search(
 ): Promise<{ readonly found: readonly Found[]; readonly before: RangeHistory["before"] }> {
   const found: Found[] = [];
   let oldest = 1n;
-  for (let last = newest, size = BigInt(maxChanges + 1); last >= oldest && found.length <= maxChanges; ) {
+  for (let last = newest, size = BigInt(maxChanges + 1); last >= oldest && found.length <= maxChanges;) {
     const first = last - size < oldest ? oldest : last - size + 1n;
     const window: Found[] = [];
     try {

@@ -50,7 +50,7 @@ class HeldResult {
     const messageBytes = Math.min(this.leftBytes, partBytes);
     const message: Uint8Array[] = [];
     let finishedBytes = 0;
-    for (let wanted = messageBytes; wanted > 0; ) {
+    for (let wanted = messageBytes; wanted > 0;) {
       const chunk = this.#chunks.at(-1)!;
       const piece = chunk.subarray(this.#sentOfNext, this.#sentOfNext + wanted);
       message.push(piece);
@@ -197,7 +197,7 @@ export class PipelineResults {
     while (count < this.#ready.length && readyBytes < partBytes) readyBytes += sizeOf(this.#ready[count++]!);
     this.#readyBytes -= readyBytes;
     const results = this.#ready.splice(0, count).map((ready) => (typeof ready === "number" ? refusalOf(ready) : ready));
-    for (let heldBytes = 0; this.#held.size > 0 && heldBytes < partBytes; ) {
+    for (let heldBytes = 0; this.#held.size > 0 && heldBytes < partBytes;) {
       const held = this.#held.values().next().value!;
       this.#held.delete(held.slot);
       const part = held.nextPart();

@@ -37,7 +37,7 @@ export type ClientVerification =
 
 const maxLoggedNameLength = 128;
 
-/** Call this only once per connection: on Node.js 20 and 22, reading the client's chain can remove it from the socket. */
+/** Call this only once per connection: on Node.js 22, reading the client's chain can remove it from the socket. */
 export function verifyClient(socket: TLSSocket, rules: ClientRules): ClientVerification {
   if (!rules.isCertificateRequired) return { kind: "accepted", certificate: undefined, chain: [] };
   const { raw } = socket.getPeerCertificate();

@@ -9,7 +9,7 @@ export const generateKeys = (): { privateKey: KeyObject; publicKey: KeyObject } 
   generateKeyPairSync("ec", { namedCurve: "P-256" });
 
 export const keyPem = (key: KeyObject): string => key.export({ format: "pem", type: "pkcs8" }) as string;
-export const spkiOf = (publicKey: KeyObject): Buffer => publicKey.export({ format: "der", type: "spki" });
+export const spkiOf = (publicKey: KeyObject): Buffer<ArrayBuffer> => publicKey.export({ format: "der", type: "spki" });
 
 export async function library() {
   await import("reflect-metadata");

@@ -104,7 +104,7 @@ async function measure(load: Load, callers: readonly Store[]): Promise<Sample> {
   const waitsMs: number[] = [];
   let count = 0;
   const repeat = async (store: Store): Promise<void> => {
-    for (let nowMs = performance.now(); nowMs < endMs; ) {
+    for (let nowMs = performance.now(); nowMs < endMs;) {
       const servedMs = await perform(load, store, draw());
       if (servedMs >= startMs) waitsMs.push(servedMs - nowMs);
       nowMs = performance.now();

@@ -27,8 +27,8 @@ const entry = join(job.checkout, "dist/quorate-client/index.mjs");
 /** Creates spans, but exports none. It must run before grpc-js is loaded. */
 async function startTracing(): Promise<void> {
   const { GrpcInstrumentation } = await import("@opentelemetry/instrumentation-grpc");
-  const { BasicTracerProvider } = await import("@opentelemetry/sdk-trace-base");
-  new GrpcInstrumentation().setTracerProvider(new BasicTracerProvider());
+  const { TracerProvider } = await import("@opentelemetry/sdk-trace");
+  new GrpcInstrumentation().setTracerProvider(new TracerProvider());
   const { Client } = createRequire(entry)("@grpc/grpc-js");
   assert(Client.prototype.makeUnaryRequest.__wrapped, "the grpc-js of the checkout is not instrumented");
 }

@@ -22,12 +22,12 @@ export async function countTraffic(endpoint: string, traffic: Traffic): Promise<
       [client, server],
       [server, client],
     ] as const) {
-      from.on("data", (chunk) => (traffic.bytes += chunk.length)).on("error", () => to.destroy());
+      from.on("data", (chunk: Buffer) => (traffic.bytes += chunk.length)).on("error", () => to.destroy());
       from.pipe(to);
     }
     let unread = Buffer.alloc(0);
     let frameAt = prefaceBytes;
-    client.on("data", (chunk) => {
+    client.on("data", (chunk: Buffer) => {
       unread = Buffer.concat([unread, chunk]);
       while (frameAt + frameHeaderBytes <= unread.length) {
         const length = unread.readUIntBE(frameAt, 3);

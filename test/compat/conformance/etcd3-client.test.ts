@@ -159,7 +159,7 @@ const checks: { readonly [name: string]: Check } = {
       const turns: number[] = [];
       await Promise.all(
         [client, rival].map(async (owner) => {
-          for (let turn = 0; turn < 3; ) {
+          for (let turn = 0; turn < 3;) {
             try {
               await owner.lock("resource").do(async () => {
                 inside += 1;

@@ -9,7 +9,7 @@ import { startTestServer } from "../../../server/testing/index.ts";
 import { testCertificate, testKey } from "../../sdk/connection/tls-fixture.ts";
 import { freePorts } from "../../support/free-ports.ts";
 import { installPackages } from "../../support/npm-packages.ts";
-import { blockWith, createProject, requiresNode22, runProject } from "./js-examples.ts";
+import { blockWith, createProject, runProject } from "./js-examples.ts";
 
 const versions = [
   ["nock@14.0.17", "msw@2.15.0"],
@@ -69,7 +69,7 @@ async function terminateTls(t: TestContext, endpoint: string): Promise<object> {
 }
 
 for (const packages of versions) {
-  describe(packages.join(" and "), { ...requiresNode22, concurrency: 3 }, () => {
+  describe(packages.join(" and "), { concurrency: 3 }, () => {
     before(() => installPackages(packages));
     for (const [name, setup] of Object.entries(setups)) {
       test(`clients connect, reconnect and let the process exit with ${name}`, async (t) => {

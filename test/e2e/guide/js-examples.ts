@@ -37,6 +37,3 @@ export const runProject = (dir: string, env: NodeJS.ProcessEnv = {}) =>
     env: { ...process.env, NODE_TEST_CONTEXT: undefined, ...env },
     timeoutMs: 120_000,
   });
-
-/** For packages that no longer support Node.js 20. */
-export const requiresNode22 = { skip: Number.parseInt(process.versions.node, 10) < 22 && "requires Node.js 22" };

@@ -19,7 +19,7 @@ import { waitFor } from "../../support/wait.ts";
 
 const packages = [
   ...["next@16.5.3", "react@19.3.1", "react-dom@19.3.1"],
-  ...["typescript@5.9.3", "@types/react@19.2.0", "@types/node@20.19.0"],
+  ...["typescript@5.9.3", "@types/react@19.2.0", "@types/node@26.6.13"],
 ];
 
 /** Copies a package into the project, with the installed versions of its dependencies. */

@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { targets } from "../../support/server-under-test.ts";
-import { createProject, requiresNode22, runProject } from "./js-examples.ts";
+import { createProject, runProject } from "./js-examples.ts";
 
 /** Each setup defines `api` and `inSpan`, and prints finished spans in the format of dd-trace's log exporter. */
 const tracers = {
@@ -132,7 +132,7 @@ const applicationSpans = [
   ...["middleware", "queue handler", "singleton"],
 ];
 
-describe("auto-instrumentation", { ...requiresNode22, concurrency: 2 }, () => {
+describe("auto-instrumentation", { concurrency: 2 }, () => {
   const servers = targets();
   for (const [tracer, setup] of Object.entries(tracers)) {
     describe(tracer, { concurrency: 1 }, () => {

@@ -30,7 +30,7 @@ test("a command that never finishes does not exit with status 0", async (t) => {
   assert.equal((await run(process.execPath, [program, "get"])).status, 13);
 });
 
-test("the bundle requires no ES module, which older releases of Node.js 22 cannot do", async () => {
+test("the bundle requires no ES module, which a flag of Node.js can forbid", async () => {
   const required = scripts
     .map(sourceOf)
     .join("")

@@ -90,7 +90,7 @@ async function checkInstalled(archive: string, clientArchive: string): Promise<v
 function checkClientFiles(dir: string): void {
   const files = readdirSync(join(dir, "node_modules"), { withFileTypes: true, recursive: true })
     .filter((entry) => entry.isFile())
-    .map((entry) => join(entry.parentPath ?? entry.path, entry.name));
+    .map((entry) => join(entry.parentPath, entry.name));
   const bytes = files.reduce((sum, file) => sum + statSync(file).size, 0);
   const native = files.filter((file) => /\.(?:node|gyp|wasm|so|dll|dylib)$/.test(file));
   const isOk = native.length === 0;

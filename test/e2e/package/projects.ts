@@ -20,7 +20,7 @@ export interface Project {
 }
 
 const json = JSON.stringify;
-const nodeTypes = "@types/node@20.19.0";
+const nodeTypes = "@types/node@26.6.13";
 const jest = "jest@30.5.2";
 
 const webpack = "webpack@5.114.1";
@@ -246,7 +246,7 @@ function frameworks(): readonly Project[] {
     compiled("12", "commonjs", "fastify"),
     compiled("12", "module", "express"),
     {
-      // NestJS 12 consists of ES modules, which Jest cannot require on Node.js 20.
+      // NestJS 12 consists of ES modules, which Jest cannot require on Node.js 22.
       name: "NestJS 11 with Jest and ts-jest",
       packages: nest11,
       files: {

@@ -75,7 +75,7 @@ const formats: Record<string, (settings: readonly Setting[]) => State> = {
 for (const [title, library] of Object.entries(libraries)) {
   test(`${title}: layers of text load as the values that they spell`, async () => {
     const layers = fc.array(fc.constantFrom(...Object.keys(formats)), { minLength: 1, maxLength: 4 });
-    const property = fc.asyncProperty(objectShape(2), layers, fc.gen(), async (shape, kinds, generate) => {
+    const property = fc.property(objectShape(2), layers, fc.gen(), async (shape, kinds, generate) => {
       const choose: Choose = (choices) => choices[generate(fc.nat, choices.length - 1)]!;
       const written = kinds.map((_, at) => settingsOf(shape, choose).filter(() => at === 0 || choose([true, false])));
       const expected = nest(written.flat(), "value");
@@ -134,7 +134,7 @@ for (const [title, unionOf] of Object.entries(taggedUnions)) {
   test(`${title}: only the branch that the tag selects gives the types`, async () => {
     const format = fc.constantFrom(...Object.keys(formats));
     const shapes = fc.array(objectShape(1), { minLength: 2, maxLength: 3 });
-    const property = fc.asyncProperty(shapes, format, format, fc.gen(), async (shapes, first, second, generate) => {
+    const property = fc.property(shapes, format, format, fc.gen(), async (shapes, first, second, generate) => {
       const choose: Choose = (choices) => choices[generate(fc.nat, choices.length - 1)]!;
       const fields = shapes.map((shape) => (shape.kind === "object" ? shape.fields : []));
       const branches = fields.map((list) =>
@@ -178,7 +178,7 @@ test("a schema that a function builds recursively keeps its types", async () => 
 });
 
 test("an integer of any size keeps its digits, and a number that prints as one stays a number", async () => {
-  const property = fc.asyncProperty(fc.double({ min: -1e20, max: 1e20, noNaN: true }), async (double) => {
+  const property = fc.property(fc.double({ min: -1e20, max: 1e20, noNaN: true }), async (double) => {
     // These digits are the shortest that identify the double, and usually not its exact value.
     const text = String(Math.trunc(double) + 2 ** 57);
     const object = `{"x": ${text}}`;

@@ -44,7 +44,7 @@ const schema = z.object({ a: z.looseObject({}).or(z.array(z.unknown())) });
 const load = (source: ConfigSource) =>
   loadConfig({ schema, sources: [source], logger: silent }).then((config) => config.close());
 
-test("the depth of a JSON text is that of its value, whatever its strings hold", () => {
+test("the depth of a JSON text is that of its value, whatever its strings hold", async () => {
   const depthOf = (value: unknown): number =>
     typeof value === "object" && value !== null ? 1 + Math.max(0, ...Object.values(value).map(depthOf)) : 0;
   const text = fc.string({ unit: fc.constantFrom('"', "\\", "[", "{", "]", "a") });
@@ -52,7 +52,7 @@ test("the depth of a JSON text is that of its value, whatever its strings hold",
     const value = { [name]: [sibling, inner] };
     return isTooDeep(JSON.stringify(value), limit) === depthOf(value) > limit;
   });
-  fc.assert(property, { numRuns: 500 });
+  await fc.assert(property, { numRuns: 500 });
 });
 
 test("a YAML document has limits of size and aliases, and a cycle is rejected", async () => {

@@ -245,7 +245,7 @@ eachTarget((world) => {
       await service.serve({ port: 1 });
       const registration = await client.kv.get(service.registration!.key);
       let last: { expected: object | undefined; modRevision: bigint | undefined } | undefined;
-      for (const fault of [...faults, ...fc.sample(fc.constantFrom(...faults), { numRuns: 40 })]) {
+      for (const fault of [...faults, ...(await fc.sample(fc.constantFrom(...faults), { numRuns: 40 }))]) {
         await write(fault.settings);
         const { config } = service;
         const { items } = await client.kv.list({ prefix: key });

@@ -42,7 +42,7 @@ if (kind === "express") {
   ];
   const app = fastify();
   await app.register(fastifyQuorate, options);
-  process.once("SIGTERM", () => app.close().then(() => process.disconnect()));
+  process.once("SIGTERM", () => app.close().then(() => process.disconnect!()));
   app.addHook("onClose", async () => console.log("application hook"));
   if (name !== "forbidden") await attach(app.quorate);
   app.get("/*", (request) => respond(request.url));

@@ -103,7 +103,7 @@ async function historyOf(member: ClusterMember, from: number, to: number): Promi
   const stream = member.wire.open("Watch/Watch");
   const range = { key: Uint8Array.of(0), rangeEnd: Uint8Array.of(0), startRevision: BigInt(from) };
   stream.send({ requestUnion: { $case: "createRequest", value: WatchCreateRequest.fromPartial(range) } });
-  for (let seen = 0; seen < to; ) {
+  for (let seen = 0; seen < to;) {
     const responses = await takeSome<WatchResponse>(stream, deadlineMs);
     if (responses.length === 0) throw new Error(`${member.name} returned events only up to revision ${seen} of ${to}`);
     for (const { canceled, cancelReason, events } of responses) {

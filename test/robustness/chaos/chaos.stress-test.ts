@@ -48,7 +48,7 @@ async function remember({ cluster, recorder }: ClientOptions): Promise<void> {
   const put = async (value: string): Promise<void> => {
     const request = { kind: "put", key: "remembered", value, lease: 0n } as const;
     // Retry until acknowledged, or the cached value might still be current.
-    for (let isAcknowledged = false; !isAcknowledged; ) {
+    for (let isAcknowledged = false; !isAcknowledged;) {
       await recorder.record("writer", request, async () => {
         const message = { key: Buffer.from("remembered"), value: Buffer.from(value) };
         const answer = await member.wire.call("KV/Put", message);

@@ -144,7 +144,7 @@ describe("a full disk", DataVolume.requiresMount(), () => {
     member.volume.fill(0);
     await untilReplaced(member, other);
     const writeFor = async (durationMs: number): Promise<void> => {
-      for (const endMs = performance.now() + durationMs; performance.now() < endMs; ) await other.kv.put("k", "v");
+      for (const endMs = performance.now() + durationMs; performance.now() < endMs;) await other.kv.put("k", "v");
     };
     // The member's probes are due every second, so they are unanswered at the end of some of these pauses.
     for (const durationMs of [2000, 2100, 6000]) {

@@ -24,7 +24,7 @@ async function get(member: ClusterMember, key: string): Promise<string | undefin
 async function endsWithAdvice({ id, name, process }: ClusterMember): Promise<void> {
   const advice = `member remove ${id.toString(16)}`;
   // Its last log lines may arrive after the exit.
-  for (const endMs = performance.now() + timeoutMs; process.state !== "down" || !process.logTail.includes(advice); ) {
+  for (const endMs = performance.now() + timeoutMs; process.state !== "down" || !process.logTail.includes(advice);) {
     assert(performance.now() < endMs, `${name} is ${process.state}\n${process.logTail}`);
     await sleep(50);
   }
@@ -96,7 +96,7 @@ test("two wiped members of three do not form a new cluster", async () => {
     member.process.expectEnd();
   }
   // This message appears after several seconds, which is longer than an election takes.
-  for (const endMs = performance.now() + timeoutMs; !a.process.logTail.includes("m3 at http"); ) {
+  for (const endMs = performance.now() + timeoutMs; !a.process.logTail.includes("m3 at http");) {
     assert(performance.now() < endMs, a.process.logTail);
     await sleep(100);
   }

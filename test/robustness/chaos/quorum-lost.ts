@@ -74,7 +74,7 @@ export async function loseQuorum(
     ...Array.from({ length: 4 }, () => ask(reads, "KV/Range", { key })),
   ];
   const alone = { yes: 0, no: 0 };
-  for (const endMs = performance.now() + options.lastsMs; performance.now() < endMs; ) {
+  for (const endMs = performance.now() + options.lastsMs; performance.now() < endMs;) {
     const answer = await left.wire.call("KV/Range", { key, serializable: true }, { deadlineMs: options.deadlineMs });
     if ("response" in answer) alone.yes += 1;
     else alone.no += 1;
@@ -88,7 +88,7 @@ export async function loseQuorum(
   const backMs = await untilWritten(left);
   let read = await left.wire.call("KV/Range", { key });
   // The restarted members may cause another election.
-  for (const endMs = performance.now() + backMsMax; !("response" in read) && performance.now() < endMs; ) {
+  for (const endMs = performance.now() + backMsMax; !("response" in read) && performance.now() < endMs;) {
     await sleep(100);
     read = await left.wire.call("KV/Range", { key });
   }

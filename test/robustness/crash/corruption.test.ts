@@ -196,7 +196,7 @@ function newestLog(dataDir: string): {
   const file = readFileSync(path);
   const salt = decodeSegmentHeader(file)?.salt ?? 0;
   const ends = [segmentDataStart];
-  for (let at = segmentDataStart; ; ) {
+  for (let at = segmentDataStart; ;) {
     const frame = frameAt(file, at, salt);
     if (frame.kind !== "valid") return { path, file, ends };
     ends.push(frame.payloadEnd);

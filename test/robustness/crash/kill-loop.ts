@@ -299,7 +299,7 @@ class Storm {
     await this.#leases.untilEnded(leaseEndMsMax);
     // Leases whose grant response was lost are not tracked, but their expiry still deletes keys.
     let { leases } = await this.#wire.lease.leaseLeases({});
-    for (const endMs = performance.now() + leaseEndMsMax; leases.length > 1 && performance.now() < endMs; ) {
+    for (const endMs = performance.now() + leaseEndMsMax; leases.length > 1 && performance.now() < endMs;) {
       await sleep(20);
       ({ leases } = await this.#wire.lease.leaseLeases({}));
     }

@@ -85,7 +85,7 @@ function weaken(
 ): readonly Operation[] {
   let rest = [...history];
   for (let size = Math.ceil(rest.length / 2); size >= 1; size = size === 1 ? 0 : Math.ceil(size / 2)) {
-    for (let from = 0; from < rest.length; ) {
+    for (let from = 0; from < rest.length;) {
       const weaker = [
         ...rest.slice(0, from),
         ...rest.slice(from, from + size).flatMap(weakerThan),

@@ -142,7 +142,7 @@ export class Search {
   }
 
   #takeWhatChangesNothing(): void {
-    for (let hasTaken = true; hasTaken; ) {
+    for (let hasTaken = true; hasTaken;) {
       hasTaken = false;
       for (const entry of [...this.#openAt(this.#model.revision), ...this.#openUnplaced()]) {
         if (entry.effect === "revision" || entry.effect === "silent") continue;

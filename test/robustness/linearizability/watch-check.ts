@@ -159,7 +159,7 @@ class WatchCheck {
     if (changes.length === 0) this.#fail("delivers nothing");
     const all = [...this.#part, ...changes];
     this.#part = [];
-    for (let from = 0; from < all.length; ) {
+    for (let from = 0; from < all.length;) {
       const main = (all[from] as WatchedChange).keyValue.modRevision;
       let to = from;
       while (all[to]?.keyValue.modRevision === main) to++;

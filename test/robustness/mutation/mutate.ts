@@ -104,7 +104,7 @@ function compiledFiles(): string[] {
   return ["server", "sdk", "recipes", "proto", "test"].flatMap((top) =>
     readdirSync(join(buildDir, top), { withFileTypes: true, recursive: true })
       .filter(({ name }) => /\.(js|binpb)$/.test(name) && !/\.([a-z]+-)?test\.js$/.test(name))
-      .map((entry) => relative(buildDir, join(entry.parentPath ?? entry.path, entry.name))),
+      .map((entry) => relative(buildDir, join(entry.parentPath, entry.name))),
   );
 }
 

@@ -13,7 +13,6 @@ import { createMemoryImage, type MemoryImage } from "../../../server/core/storag
 import { tableNames } from "../../../server/core/storage/tables.ts";
 import { WalError } from "../../../server/core/wal/wal-error.ts";
 import { type Identity, type InitialPeer, toInitialMember } from "../../../server/datadir/identity.ts";
-import { createDeferred } from "../../../server/lib/deferred.ts";
 import type { LogFields, Logger, LogLevel } from "../../../server/lib/logger.ts";
 import { noMetrics } from "../../../server/lib/metrics/metrics.ts";
 import type { Random } from "../../../server/lib/random.ts";
@@ -128,7 +127,7 @@ export class SimMember {
   #store: SimStore | undefined;
   #life: Life | undefined;
   #lives = 0;
-  #ended = createDeferred<void>();
+  #ended = Promise.withResolvers<void>();
   readonly #clockRate: number;
   /** Disk faults, set by the nemesis. */
   diskDelayMs = 0;
@@ -230,7 +229,7 @@ export class SimMember {
       random,
       onUncaught: (error) => this.#onFailed(life, error),
     });
-    this.#ended = createDeferred<void>();
+    this.#ended = Promise.withResolvers<void>();
     const life: Life = {
       number: this.#lives,
       process,
@@ -305,7 +304,7 @@ export class SimMember {
     await disk.syncDir("/");
     this.#store = this.#createStore(process);
     const lifeRandom = random.fork(`life ${life.number}`);
-    const ready = createDeferred<void>();
+    const ready = Promise.withResolvers<void>();
     let transport: SimTransport | undefined;
     const core = await openMemberCore({
       // Use tiny thresholds, so that incremental execution is exercised with few keys.

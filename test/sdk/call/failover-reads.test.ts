@@ -1,7 +1,7 @@
 // One member fails while a client reads at a steady rate. No read fails, however many are in flight.
 import assert from "node:assert/strict";
 import { once } from "node:events";
-import { createServer } from "node:http2";
+import { createServer, type ServerHttp2Stream } from "node:http2";
 import type { AddressInfo } from "node:net";
 import { test } from "node:test";
 import { type ClientOptions, connect } from "../../../sdk/index.ts";
@@ -77,7 +77,7 @@ for (const [topology, create] of Object.entries(topologies)) {
 
 test("retries on an overloaded etcd member stay within the budget, although some reads succeed", async (t) => {
   let reads = 0;
-  const server = createServer().on("stream", async (stream, { ":path": path }) => {
+  const server = createServer().on("stream", async (stream: ServerHttp2Stream, { ":path": path }) => {
     const headers = { ":status": 200, "content-type": "application/grpc" };
     const fail = (status: number, message: string): void =>
       stream.respond({ ...headers, "grpc-status": status, "grpc-message": message }, { endStream: true });

@@ -60,7 +60,7 @@ async function compare(server: ServerUnderTest, options: Partial<ClientOptions> 
   };
   const txnsBefore = await countTxns(server);
   await using unbatched = await open(server.endpoint, { ...options, pipeline: false });
-  const property = fc.asyncProperty(bursts, async (burst) => {
+  const property = fc.property(bursts, async (burst) => {
     // A new client, because a rejected txn pauses batching.
     await using batched = await open(server.endpoint, options);
     const run = (client: Client) =>

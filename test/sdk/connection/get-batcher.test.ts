@@ -5,7 +5,7 @@ import { setImmediate as turn } from "node:timers/promises";
 import { RangeRequest, RangeResponse, TxnRequest, TxnResponse } from "../../../proto/gen/etcdserverpb/rpc.ts";
 import { GetBatcher } from "../../../sdk/connection/get-batcher.ts";
 import { CallFailure, grpcStatus, ProxyFailure } from "../../../sdk/connection/grpc-status.ts";
-import { type Deferred, withResolvers } from "../../../sdk/internal/abort.ts";
+import type { Deferred } from "../../../sdk/internal/abort.ts";
 import type { UnaryRequest } from "../../../sdk/internal/transport.ts";
 
 const empty = new Uint8Array(0);
@@ -17,7 +17,7 @@ function createBusyBatcher() {
   const calls: (UnaryRequest & Deferred<Uint8Array> & { isCanceled: boolean })[] = [];
   const batcher = new GetBatcher(
     (request) => {
-      const call = { ...request, ...withResolvers<Uint8Array>(), isCanceled: false };
+      const call = { ...request, ...Promise.withResolvers<Uint8Array>(), isCanceled: false };
       calls.push(call);
       const cancel = (): "sent" => {
         call.isCanceled = true;

@@ -85,10 +85,10 @@ eachTarget((world) => {
   test("OpenTelemetry's gRPC instrumentation leaves the pipeline on, and sees no unary call", async () => {
     const program = `
       const { GrpcInstrumentation } = await import("@opentelemetry/instrumentation-grpc");
-      const otel = await import("@opentelemetry/sdk-trace-base");
+      const otel = await import("@opentelemetry/sdk-trace");
       const { connect } = await import(${JSON.stringify(new URL("../../../sdk/index.js", import.meta.url))});
       const started = [];
-      const provider = new otel.BasicTracerProvider({ spanProcessors: [{ onStart: ({ name }) => started.push(name), onEnd() {} }] });
+      const provider = new otel.TracerProvider({ spanProcessors: [{ onStart: ({ name }) => started.push(name), onEnd() {} }] });
       new GrpcInstrumentation().setTracerProvider(provider);
       for (const middleware of [[], [(call, options) => call.next(call.request, options)]]) {
         const client = await connect({ endpoints: process.argv[1], middleware, ...${JSON.stringify(lenientLiveness)} });

@@ -7,8 +7,8 @@ import { fc } from "../../support/fast-check.ts";
 /** Long enough for several copies. `null` deletes the key. */
 const changes = fc.array(fc.tuple(fc.nat(40), fc.option(fc.nat(), { freq: 2 })), { minLength: 600, maxLength: 1000 });
 
-test("a TransientMap has the entries and the order of a Map", () => {
-  fc.assert(
+test("a TransientMap has the entries and the order of a Map", async () => {
+  await fc.assert(
     fc.property(changes, (steps) => {
       const [actual, expected] = [new TransientMap<number, number>(), new Map<number, number>()];
       for (const [key, value] of steps) {

@@ -15,7 +15,7 @@ const eventOf = (key: string, value: number | null, modRevision: bigint) =>
   ({ key, modRevision, type: value === null ? "delete" : "put", kv: { key, value } }) as WatchEvent<number>;
 const createMirror = () => new RangeMirror<number, number>(({ value }) => value || undefined);
 
-test("the mirror shows each state of the store, and its changes lead from one to the next", () => {
+test("the mirror shows each state of the store, and its changes lead from one to the next", async () => {
   const property = fc.property(history, (batches) => {
     const [whole, stepped] = [createMirror(), createMirror()];
     const store = new Map<string, number | null>();
@@ -50,7 +50,7 @@ test("the mirror shows each state of the store, and its changes lead from one to
       assert.deepEqual([whole.entries, visible(replayed)], [visible(store), visible(store)]);
     }
   });
-  fc.assert(property, { numRuns: 300 });
+  await fc.assert(property, { numRuns: 300 });
 });
 
 test("an invalid value keeps the last valid one, also in a full state", () => {

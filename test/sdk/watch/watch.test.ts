@@ -249,7 +249,7 @@ eachTarget((world) => {
     assert.equal(slow.inspect().state, "paused");
     assert(slow.inspect().buffered <= 11);
     assert(slow.staleForMs() >= 0);
-    for (let index = 0; index < total; ) {
+    for (let index = 0; index < total;) {
       for (const event of (await take(slow)).events) {
         assert(event.type === "put");
         assert.equal(event.kv.value, String(index++));

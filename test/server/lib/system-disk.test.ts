@@ -6,7 +6,6 @@ import { join } from "node:path";
 import { type TestContext, test } from "node:test";
 import { connect } from "../../../sdk/index.ts";
 import { toStorageError } from "../../../server/core/storage/lmdb-environment.ts";
-import { createDeferred } from "../../../server/lib/deferred.ts";
 import { createSystemDisk, fsyncAfterDsync, renameAsync, systemDisk } from "../../../server/lib/system/system-disk.ts";
 import { startLocalMember } from "../../support/local-member.ts";
 import { mustRun } from "../../support/process.ts";
@@ -31,8 +30,8 @@ function fileStartContains(descriptor: number, text: string): boolean {
 for (const platform of ["win32", "darwin"] as const) {
   test(`${platform}: a put is acknowledged only after the fsync of its WAL record`, async (t) => {
     const value = "the value that must be durable";
-    const started = createDeferred<string>();
-    const allowed = createDeferred<void>();
+    const started = Promise.withResolvers<string>();
+    const allowed = Promise.withResolvers<void>();
     const { fsync } = fs;
     t.mock.method(systemDisk, "open", createSystemDisk(platform).open);
     t.mock.method(fs, "fsync", (descriptor: number, done: fs.NoParamCallback) => {

@@ -387,7 +387,7 @@ test(
         await fill(root, "wide/", 1001);
         await root.kv.delete({ prefix: "wide/" });
         await timed("event", async () => {
-          for (let events = 0; events < 2002; ) events += (await batches.next()).value!.events.length;
+          for (let events = 0; events < 2002;) events += (await batches.next()).value!.events.length;
         });
       } while (isLoaded);
     };

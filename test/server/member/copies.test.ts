@@ -4,7 +4,6 @@ import assert from "node:assert/strict";
 import { execSync } from "node:child_process";
 import { describe, test } from "node:test";
 import { Autopilot } from "../../../server/core/replica/membership/autopilot.ts";
-import { createDeferred } from "../../../server/lib/deferred.ts";
 import { PeerLink } from "../../../server/peers/peer-link.ts";
 import { isLongRun } from "../../support/iterations.ts";
 import { waitFor } from "../../support/wait.ts";
@@ -207,7 +206,7 @@ describe("a replacement is no copy", { concurrency: 3 }, () => {
         const { original, copy: successor } = await copyFollower(cluster, variant);
         const { replica, memberId } = original.member!;
         if (end.includes("leader")) await (await cluster.leader()).cli("move-leader", memberId.toString(16));
-        const resumed = createDeferred<void>();
+        const resumed = Promise.withResolvers<void>();
         // The leader stays connected in either case.
         if (end === "hangs") replica.health.handleProbe = () => resumed.promise as never;
         else replica.leaderTransfer.transferToBest = () => resumed.promise;

@@ -1,7 +1,6 @@
 // After a reconnect, a follower may resend more proposals than fit in one frame.
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { createDeferred } from "../../../server/lib/deferred.ts";
 import { openEnd } from "./end.ts";
 
 /** In total just above the 64 MiB frame limit; without the last one, just below the send buffer limit. */
@@ -11,7 +10,7 @@ const proposalBytes = 1024 * 1024 - 1000;
 test("messages that exceed one frame arrive in order on one connection", async () => {
   const data = new Uint8Array(proposalBytes);
   const came: number[] = [];
-  const isComplete = createDeferred<void>();
+  const isComplete = Promise.withResolvers<void>();
   let connections = 0;
   const leader = await openEnd(1n, (message) => {
     if (message.type !== "propose") return;

@@ -1,14 +1,13 @@
 // The metrics of an idle peer connection, such as that between two followers.
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { createDeferred } from "../../../server/lib/deferred.ts";
 import { type Metrics, noMetrics } from "../../../server/lib/metrics/metrics.ts";
 import { PrometheusMetrics } from "../../../server/lib/metrics/prometheus-metrics.ts";
 import { waitFor } from "../../support/wait.ts";
 import { openEnd } from "./end.ts";
 
 test("the round-trip time is measured on an idle connection", async () => {
-  const measured = createDeferred<readonly [labels: unknown, seconds: number]>();
+  const measured = Promise.withResolvers<readonly [labels: unknown, seconds: number]>();
   const metrics: Metrics = {
     ...noMetrics,
     histogram: (name, labels) => ({

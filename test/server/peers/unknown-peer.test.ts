@@ -2,11 +2,10 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Message } from "../../../server/core/raft/message.ts";
-import { createDeferred } from "../../../server/lib/deferred.ts";
 import { openEnd } from "./end.ts";
 
 test("an unknown peer gets responses, even after setPeers omits it", async () => {
-  const answered = createDeferred<Message>();
+  const answered = Promise.withResolvers<Message>();
   const leader = await openEnd(1n, (message) => answered.resolve(message));
   const laggard = await openEnd(2n, ({ from, to, term }, transport) => {
     // The entries applied so far do not include the new peer.

@@ -205,7 +205,7 @@ test("an idle handler applies backpressure, and a message larger than the window
   assert(granted() >= window / 2);
   // Send a message five times the size of the window.
   const large = grpcMessage(Buffer.from(JSON.stringify({ text: "L".repeat(5 * window) })));
-  for (let at = 0; at < large.length; ) {
+  for (let at = 0; at < large.length;) {
     const piece = large.subarray(at, at + Math.min(8 * kibibyte, window + granted() - sent));
     assert(piece.length > 0, `no room after ${at} of ${large.length} bytes`);
     at += piece.length;
@@ -377,7 +377,7 @@ test("random flow control windows are never exceeded, and all data arrives in or
     for (const [id, sizeBytes] of sizes) {
       assert.equal(link.statusOf(id), 0, `seed ${seed + round}, stream ${id}`);
       const body = link.body(id);
-      for (let at = 0; at < body.length; ) {
+      for (let at = 0; at < body.length;) {
         const length = body.readUInt32BE(at + 1);
         assert.equal(JSON.parse(body.toString("utf8", at + 5, at + 5 + length)).text, "x".repeat(sizeBytes));
         at += 5 + length;

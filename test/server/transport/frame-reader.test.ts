@@ -35,7 +35,7 @@ test("chunk boundaries do not affect frame parsing", (t) => {
   for (let round = 0; round < 200; round++) {
     const chunks: Buffer[] = [];
     const longest = [1, 3, 9, 20, 1000, 40_000][random.below(6)]!;
-    for (let at = 0; at < bytes.length; ) {
+    for (let at = 0; at < bytes.length;) {
       const end = Math.min(bytes.length, at + 1 + random.below(longest));
       // Like a socket, use a new buffer for each read.
       chunks.push(Buffer.from(bytes.subarray(at, end)));

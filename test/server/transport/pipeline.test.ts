@@ -41,7 +41,7 @@ function open(overrides: Partial<TransportLimits> = {}, headers: Headers = []) {
   const messages = (): PipelineResponse[] => {
     const body = link.body(1);
     const decoded: PipelineResponse[] = [];
-    for (let at = 5; at <= body.length && at + body.readUInt32BE(at - 4) <= body.length; ) {
+    for (let at = 5; at <= body.length && at + body.readUInt32BE(at - 4) <= body.length;) {
       const end = at + body.readUInt32BE(at - 4);
       decoded.push(PipelineResponse.decode(body.subarray(at, end)));
       at = end + 5;

@@ -3,8 +3,9 @@
 //
 // Each compaction is also hashed before its rows are removed, and the last ten of these hashes are kept. They let
 // members be compared at a revision that each of them reached at a different time and that is no longer readable.
+
+import { raceAbort } from "../../../lib/abort.ts";
 import type { Clock, Timer } from "../../../lib/clock.ts";
-import { createDeferred, type Deferred, raceAbort } from "../../../lib/deferred.ts";
 import type { Histogram, Metrics } from "../../../lib/metrics/metrics.ts";
 import { CorruptRecordError, StateError, StateReplacedError } from "../../state/errors.ts";
 import { type HashPoint, hashKeys } from "../../state/mvcc/key-hash.ts";
@@ -54,7 +55,7 @@ interface Job {
   readonly budget: WorkBudget;
   readonly steps: Steps<number>;
   readonly release: () => void;
-  readonly result: Deferred<KeyHash>;
+  readonly result: PromiseWithResolvers<KeyHash>;
   readonly startedMs: number;
   workedMs: number;
   /** Number of clients waiting for this hash or for its compaction. */
@@ -177,7 +178,7 @@ export class KeyHashes {
       release: mvcc.pin(point.compactRevision, (isForced) => {
         if (isForced) this.#fail(job, new StateReplacedError());
       }),
-      result: createDeferred(),
+      result: Promise.withResolvers(),
       startedMs: clock.nowMs(),
       workedMs: 0,
       waiters: 0,

@@ -154,7 +154,7 @@ export class QuotaCompactor {
       // The older half of the revisions may hold few bytes, so compact at least up to where the last round began.
       await this.#compactTo(Math.max(halfway, this.#lastRoundRevision));
     }
-    for (let count = 0; count < maxFullCompactions && this.#isCritical() && this.#canReclaim(); ) {
+    for (let count = 0; count < maxFullCompactions && this.#isCritical() && this.#canReclaim();) {
       const revision = mvcc.currentRevision;
       await this.#compactTo(revision);
       if (storeBytes() < quotaBytes) break;

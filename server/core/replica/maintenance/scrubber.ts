@@ -95,7 +95,7 @@ export class Scrubber {
     const budget = new WorkBudget();
     const stepSize = new StepSize(stepRows.min, stepRows.max, stepMs);
     const steps = scrub(mvcc, budget);
-    for (let tickRows = 0; ; ) {
+    for (let tickRows = 0; ;) {
       // Nothing may be awaited between this check and the step.
       while (signal.aborted || isPaused()) await this.#waitUntilAccessible();
       if (mvcc.generation !== generation) return false;

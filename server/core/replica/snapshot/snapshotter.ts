@@ -5,7 +5,6 @@
 // after a crash or a failure the snapshot is loaded again from its file.
 
 import type { Clock } from "../../../lib/clock.ts";
-import { createDeferred, type Deferred } from "../../../lib/deferred.ts";
 import type { Logger } from "../../../lib/logger.ts";
 import type { Counter, Histogram, Metrics } from "../../../lib/metrics/metrics.ts";
 import { sleep } from "../../../lib/sleep.ts";
@@ -47,7 +46,7 @@ export interface ReceivedSnapshot {
 /** A load that has started before its snapshot was verified and accepted. */
 interface EarlyLoad {
   /** Resolved with `onLoaded` to commit the load, or rejected to cancel it. */
-  readonly decision: Deferred<() => void>;
+  readonly decision: PromiseWithResolvers<() => void>;
   readonly result: Promise<void>;
 }
 
@@ -210,7 +209,7 @@ export class Snapshotter {
   }
 
   #startEarlyLoad(incoming: IncomingSnapshot): EarlyLoad {
-    const decision = createDeferred<() => void>();
+    const decision = Promise.withResolvers<() => void>();
     const cancelled = new AbortController();
     decision.promise.catch((reason: unknown) => cancelled.abort(reason));
     let onLoaded: () => void;

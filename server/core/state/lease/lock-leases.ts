@@ -26,7 +26,7 @@ export function isLockKey(key: string, lease: bigint): boolean {
  */
 export function* findLockLeases(backend: Backend, leases: LeaseStore): Steps<ReadonlySet<bigint>> {
   const ids = new Set<bigint>();
-  for (let from: ByteString | undefined = eventKeyOf(0, 0); from !== undefined; ) {
+  for (let from: ByteString | undefined = eventKeyOf(0, 0); from !== undefined;) {
     from = scanBatch(backend, leases, from, ids);
     yield;
   }

@@ -67,7 +67,7 @@ export function* hashKeys(store: MvccStore, point: HashPoint, budget: WorkBudget
     }
     return undefined;
   };
-  for (let from: ByteString | undefined = eventKeyOf(0, 0); from !== undefined; ) {
+  for (let from: ByteString | undefined = eventKeyOf(0, 0); from !== undefined;) {
     const rows = store.backend.cursor("events", from, end);
     try {
       from = hashRows(rows);

@@ -104,7 +104,7 @@ export class KeyValueBlocks implements Iterable<Uint8Array> {
   /** Yields a view of each encoded KeyValue. */
   *[Symbol.iterator](): IterableIterator<Uint8Array> {
     for (const chunk of this.chunks) {
-      for (let at = 0; at < chunk.length; ) {
+      for (let at = 0; at < chunk.length;) {
         let length = 0;
         let byte: number;
         let scale = 1;

@@ -32,7 +32,7 @@ export function* mergeMarks(marks: readonly Mark[], maxBytes: number, reader: Ta
   const harms = yield* harmsOf(marks, reader);
   const ascending = harms.toSorted();
   let merged = marks;
-  for (let count = 0; count < harms.length && merged.reduce((sum, mark) => sum + sizeOfMark(mark), 0) > maxBytes; ) {
+  for (let count = 0; count < harms.length && merged.reduce((sum, mark) => sum + sizeOfMark(mark), 0) > maxBytes;) {
     yield;
     count = Math.min(harms.length, count + Math.ceil(harms.length * passShare));
     const maxHarm = ascending[count - 1] as number;

@@ -24,7 +24,7 @@ export function* visitKeys(
   budget: WorkBudget,
   visit: (key: ByteString, bytes: number) => boolean,
 ): Steps<ByteString | undefined> {
-  for (let next = from; ; ) {
+  for (let next = from; ;) {
     const versions = yield* mvcc.storedIn({ kind: "interval", from: next, to }, chunkKeys, budget);
     for (const version of versions) {
       const bytes = sizeOf(mvcc, version);

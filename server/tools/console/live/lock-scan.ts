@@ -16,7 +16,6 @@ import {
 import { bytesCodec, type Client, type KeyValue, op } from "../../../../sdk/index.ts";
 import { isDenied } from "../../../../sdk/internal.ts";
 import { byteStringFrom, bytesOf, endOfPrefix } from "../../../lib/byte-string.ts";
-import { groupBy } from "../../../lib/collections/group-by.ts";
 import { mapConcurrently } from "../../../lib/map-concurrently.ts";
 import { readServices } from "../../diagnostics/explain/candidate-service.ts";
 import { type KeyLeasePage, listKeyLeases } from "../../diagnostics/key-leases.ts";
@@ -135,7 +134,7 @@ async function listBelow(client: Client, prefix: string, signal: AbortSignal): P
   const start = byteStringFrom(Buffer.from(prefix));
   const end = endOfPrefix(start);
   const keys: KeyLeasePage["keys"][number][] = [];
-  for (let from = start || "\0"; from.startsWith(start); ) {
+  for (let from = start || "\0"; from.startsWith(start);) {
     if (keys.length >= maxKeysBelow) return { keys, next: bytesOf(from) };
     const range = end === undefined ? { from: bytesOf(from) } : { from: bytesOf(from), to: bytesOf(end) };
     const page = await listKeyLeases(client, range, { limit: pageKeys, signal });
@@ -190,7 +189,7 @@ async function assemble(client: Client, found: readonly Found[], signal: AbortSi
   const candidates = current.filter(({ value }) => value !== undefined);
   const services = await readServices(client, candidates, signal);
   const named = current.map((one) => (one.value === undefined ? one : { ...one, service: services.get(one.leaseId) }));
-  return [...groupBy(named, ({ kind, name }) => `${kind} ${name}`).values()].map((contenders) => {
+  return [...Map.groupBy(named, ({ kind, name }) => `${kind} ${name}`).values()].map((contenders) => {
     const { kind, name } = contenders[0]!;
     contenders.sort((a, b) => (a.token < b.token ? -1 : 1));
     const shared = decodeSharedLimit(values.get(sharedLimitKey(name))?.value);

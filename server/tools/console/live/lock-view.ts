@@ -3,7 +3,6 @@
 import type { Client } from "../../../../sdk/index.ts";
 import { isDenied } from "../../../../sdk/internal.ts";
 import type { Clock } from "../../../lib/clock.ts";
-import { groupBy } from "../../../lib/collections/group-by.ts";
 import { readablePrefixes } from "../rbac/readable-roots.ts";
 import { type Contender, type LockScan, type LockState, scanLeases, scanName, scanPrefixes } from "./lock-scan.ts";
 import { type QueueScan, scanQueues } from "./queue-scan.ts";
@@ -82,7 +81,7 @@ export class LockView implements PooledView {
 
   async #scanAll(): Promise<LockScan> {
     const scan = await this.#scanPermitted();
-    const byName = groupBy(scan.locks, ({ name }) => name);
+    const byName = Map.groupBy(scan.locks, ({ name }) => name);
     // A name that is missing from a truncated scan has not necessarily been released.
     const gone = scan.isTruncated ? [] : [...this.#known.keys()].filter((name) => !byName.has(name));
     for (const name of gone) this.#observe(name, []);

@@ -1,5 +1,4 @@
 // Checks whether a user holds its whole share of a member's connections, watchers or other resources.
-import { groupBy } from "../../../lib/collections/group-by.ts";
 import { type Finding, finding } from "../finding.ts";
 import { clusterCommand } from "./advice.ts";
 import { type CheckContext, nameOf } from "./check-context.ts";
@@ -12,7 +11,7 @@ export function checkUserShares({ report }: CheckContext): readonly Finding[] {
   );
   const saturated = shares.filter(({ saturation }) => saturation >= warningSaturation);
   const advice = clusterCommand(report, "top --clients");
-  return [...groupBy(saturated, ({ user }) => user)].map(([user, ofUser]) => {
+  return [...Map.groupBy(saturated, ({ user }) => user)].map(([user, ofUser]) => {
     const exhausted = ofUser.filter(({ saturation }) => saturation >= 1);
     const reported = exhausted.length > 0 ? exhausted : ofUser;
     const resources = listOf(reported.map(({ resource }) => resource));

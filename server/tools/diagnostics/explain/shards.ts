@@ -4,7 +4,6 @@ import { type Entry, namedCount, type ShardState, shardKey } from "../../../../r
 import { watchShards } from "../../../../recipes/index.ts";
 import { parseHolder } from "../../../../recipes/internal.ts";
 import { formatLeaseId } from "../../../../sdk/internal.ts";
-import { groupBy } from "../../../lib/collections/group-by.ts";
 import { type Finding, finding } from "../finding.ts";
 import { describeHolder, type ExplainContext, type Explanation, maxListed, participantOf } from "./explanation.ts";
 
@@ -32,7 +31,7 @@ export async function explainShards(context: ExplainContext): Promise<Explanatio
   await using map = await watchShards(client, name, { signal, timeout: "10s" });
   const { count, ids, members, owners } = map.keys;
   if (count === undefined && members.size + owners.size === 0) return undefined;
-  const byMember = groupBy([...owners], ([, { member }]) => member);
+  const byMember = Map.groupBy([...owners], ([, { member }]) => member);
   const unowned = [...ids].filter((id) => !owners.has(id));
   const unownedValues = { count: unowned.length, ids: listOf(unowned) };
   const summary = count === undefined ? "shards.noCount" : count === namedCount ? "shards.named" : "shards.fixed";

@@ -21,7 +21,7 @@ export interface KeysBelow {
 export async function readKeysBelow({ client, signal }: ExplainContext, prefix: string): Promise<KeysBelow> {
   const keys: KeyWithLease[] = [];
   const to = prefixEnd(new TextEncoder().encode(prefix));
-  for (let from: Key = prefix; ; ) {
+  for (let from: Key = prefix; ;) {
     const page = await listKeyLeases(client, { from, to }, { limit: pageKeys, signal });
     keys.push(...page.keys);
     if (page.next === undefined) return { keys, remarks: [] };

@@ -114,7 +114,7 @@ export class DnsServer {
       questions.add(1);
       this.#respond(packet, true, send);
     });
-    socket.on("data", (bytes) => reader.read(bytes));
+    socket.on("data", (bytes: Buffer) => reader.read(bytes));
   }
 }
 

@@ -5,7 +5,6 @@ import { createSocket } from "node:dgram";
 import { connect, isIPv6 } from "node:net";
 import { decode, encode, RECURSION_DESIRED } from "dns-packet";
 import type { Clock } from "../../../lib/clock.ts";
-import { createDeferred } from "../../../lib/deferred.ts";
 import { raceTimeout } from "../../../lib/sleep.ts";
 import { isTruncated } from "./packet-writer.ts";
 import { MessageReader, prefixed } from "./tcp-messages.ts";
@@ -74,7 +73,7 @@ export class Upstream {
   }
 
   async #queryServer(server: UpstreamServer, query: Buffer, isTcp: boolean): Promise<Buffer | undefined> {
-    const { promise, resolve } = createDeferred<Buffer | undefined>();
+    const { promise, resolve } = Promise.withResolvers<Buffer | undefined>();
     const onFailed = (): void => resolve(undefined);
     const take = (answer: Buffer): void => {
       if (isAnswerTo(answer, query)) resolve(answer);
@@ -124,7 +123,7 @@ const queryOverTcp: Exchange = ({ host, port }, query, take, onFailed) => {
   const socket = connect(port, host, () => socket.write(prefixed(query)));
   const reader = new MessageReader(take);
   socket
-    .on("data", (bytes) => reader.read(bytes))
+    .on("data", (bytes: Buffer) => reader.read(bytes))
     .on("error", onFailed)
     .on("end", onFailed);
   return () => socket.destroy();

@@ -1,7 +1,6 @@
 // Consul-style blocking queries. Each ends on a change, a timeout, a client disconnect or shutdown, and early
 // while the registry is stale, so that its client can move to a current server.
 import type { Clock } from "../../../lib/clock.ts";
-import { createDeferred } from "../../../lib/deferred.ts";
 import type { Gauge, Metrics } from "../../../lib/metrics/metrics.ts";
 import { raceTimeout } from "../../../lib/sleep.ts";
 import type { RegistryView } from "../registry-view.ts";
@@ -47,7 +46,7 @@ export class BlockingQueries<Subject> {
   async hold(subject: Subject, waitMs: number, client: AbortSignal): Promise<boolean> {
     if (this.#count >= this.#maxCount)
       throw unavailable(`too many blocking queries (limit ${this.#maxCount}); retry later`);
-    const { promise: released, resolve: release } = createDeferred<void>();
+    const { promise: released, resolve: release } = Promise.withResolvers<void>();
     const others = this.#releases.get(subject) ?? new Set();
     this.#releases.set(subject, others.add(release));
     const timeoutMs = this.#view.isStale ? Math.min(waitMs, staleWaitMs) : waitMs;

@@ -3,7 +3,6 @@
 import type { JsonObject } from "@bufbuild/protobuf";
 import type { Affinity, EnvoySettings } from "../../../../recipes/registry/records/envoy-settings.ts";
 import { groupByZone, weighByShare, type ZoneGroup } from "../../../../recipes/registry/resolver/locality.ts";
-import { groupBy } from "../../../lib/collections/group-by.ts";
 import { integerWeights } from "../integer-weights.ts";
 import { adsSource, connectionManager, socketAddress, typed } from "./bootstrap.ts";
 import { retryHeader } from "./retry-script.ts";
@@ -193,7 +192,7 @@ interface Locality {
  * does not depend on the zone's share, because clients close the connections of a locality that disappears.
  */
 function localitiesOf(group: ZoneGroup<Backend>): Locality[] {
-  const byWeight = groupBy(weighByShare(group), (_, index) => group.instances[index]!.weight);
+  const byWeight = Map.groupBy(weighByShare(group), (_, index) => group.instances[index]!.weight);
   return [...byWeight].map(([each, members]) => ({
     locality: { zone: group.zone ?? "", sub_zone: `weight ${each}` },
     members,

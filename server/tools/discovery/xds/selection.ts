@@ -1,6 +1,5 @@
 // Which instances xDS clients get, and at which port. `quorate explain service` uses the same rules.
 
-import { groupBy } from "../../../lib/collections/group-by.ts";
 import { canonical } from "../dns/address-names.ts";
 import { dnsNameOf, type Instance, withCurrentWeight } from "../instance.ts";
 
@@ -68,7 +67,7 @@ export const hasAmbiguousHost = (service: string): boolean => /[A-Z.]/.test(serv
  * them exactly, neither gets it, because a user who may write only one could otherwise take the other's requests.
  */
 export function servicesByHost(services: Iterable<string>): readonly (readonly [host: string, service: string])[] {
-  return [...groupBy([...services], hostOf)].flatMap(([host, names]) => {
+  return [...Map.groupBy([...services], hostOf)].flatMap(([host, names]) => {
     if (host === undefined) return [];
     const service = names.length === 1 ? names[0] : names.find((name) => !hasAmbiguousHost(name));
     return service === undefined ? [] : [[host, service] as const];

@@ -32,7 +32,7 @@ export function linkSockets(
   let isClosed = false;
   let isHeld = false;
   const pass = (from: Socket, to: Socket): void => {
-    from.on("data", (bytes) => {
+    from.on("data", (bytes: Buffer) => {
       passedMs = nowMs();
       const rejection = from === client ? filter?.(bytes) : undefined;
       if (rejection !== undefined) {

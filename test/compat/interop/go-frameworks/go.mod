@@ -1,6 +1,6 @@
 module interop
 
-go 1.26.8
+go 1.27.0
 
 require (
 	github.com/go-kit/kit v0.13.0

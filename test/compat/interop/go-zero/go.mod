@@ -1,6 +1,6 @@
 module interop
 
-go 1.26.0
+go 1.27.0
 
 require github.com/zeromicro/go-zero v1.10.3
 

@@ -12,8 +12,8 @@
   <artifactId>micronaut</artifactId>
   <version>1</version>
   <properties>
-    <jdk.version>17</jdk.version>
-    <release.version>17</release.version>
+    <jdk.version>25</jdk.version>
+    <release.version>25</release.version>
     <exec.mainClass>interop.Application</exec.mainClass>
   </properties>
   <dependencies>

@@ -12,7 +12,7 @@
   <artifactId>spring-consul</artifactId>
   <version>1</version>
   <properties>
-    <java.version>17</java.version>
+    <java.version>25</java.version>
     <spring-cloud.version>2026.0.0</spring-cloud.version>
   </properties>
   <dependencyManagement>

@@ -68,8 +68,14 @@ simulate("a ready task takes a call at once, but not one that is aborted or inva
   const member = startShards(await connect(), "s", { shards: 1 }, serveShard);
   await waitFor("the task", () => member.running.length === 1);
   assert.equal(await member.runLocal("0", () => undefined, { timeout: 0 }), true);
-  await assert.rejects(member.runLocal("0", assert.fail, { signal: AbortSignal.abort() }), { code: "ABORTED" });
-  await assert.rejects(member.runLocal("0", assert.fail, { timeout: -1 }), { code: "INVALID_ARGUMENT" });
+  await assert.rejects(
+    member.runLocal("0", () => assert.fail(), { signal: AbortSignal.abort() }),
+    { code: "ABORTED" },
+  );
+  await assert.rejects(
+    member.runLocal("0", () => assert.fail(), { timeout: -1 }),
+    { code: "INVALID_ARGUMENT" },
+  );
   await member.runLocal("0", (_, shard) => assert.rejects(serveShard(shard), { code: "FAILED_PRECONDITION" }));
 });
 

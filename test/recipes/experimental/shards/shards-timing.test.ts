@@ -52,7 +52,7 @@ class Model {
   /** Lets the members act in the order of `picks` until none has anything to do. Returns how many tasks were stopped. */
   settle(picks: Iterator<number>): number {
     const unranked = new Map([...this.members].map(([name, entry]) => [name, { ...entry, rank: undefined }]));
-    for (let moves = 0; ; ) {
+    for (let moves = 0; ;) {
       const plans = [...this.members].map(([name, { rank }]) => ({
         name,
         ...assign(rank === undefined ? { ...this, members: unranked } : this, name),
@@ -69,9 +69,9 @@ class Model {
   }
 }
 
-const picks = fc.infiniteStream(fc.nat());
+const picks = fc.iterator(fc.nat(), { minLength: Number.POSITIVE_INFINITY });
 
-test("from any state, and with members of an older SDK, the shares become even and every free shard has one claim", () => {
+test("from any state, and with members of an older SDK, the shares become even and every free shard has one claim", async () => {
   const owners = fc.array(fc.integer({ min: -1, max: 5 }), { maxLength: 40, size: "max" });
   const ranks = fc.array(fc.option(fc.string(), { nil: undefined }), { minLength: 1, maxLength: 6 });
   const property = fc.property(ranks, owners, picks, (ranks, owners, picks) => {
@@ -84,10 +84,10 @@ test("from any state, and with members of an older SDK, the shares become even a
     const base = Math.floor(owners.length / ranks.length);
     assert([...model.members.keys()].every((name) => [base, base + 1].includes(model.ownedBy(name).length)));
   });
-  fc.assert(property, { numRuns: 1000 });
+  await fc.assert(property, { numRuns: 1000 });
 });
 
-test("a join, a leave or a replacement stops at most one task more than even shares need", () => {
+test("a join, a leave or a replacement stops at most one task more than even shares need", async () => {
   const changes = fc.array(fc.tuple(fc.constantFrom("join", "leave", "replace"), fc.nat()), { maxLength: 12 });
   const property = fc.property(fc.integer({ min: 1, max: 40 }), changes, picks, (count, changes, picks) => {
     const model = new Model(count);
@@ -99,7 +99,7 @@ test("a join, a leave or a replacement stops at most one task more than even sha
       assert(model.settle(picks) <= fewestMoves + 1);
     }
   });
-  fc.assert(property, { numRuns: 300 });
+  await fc.assert(property, { numRuns: 300 });
 });
 
 simulate("of 300 names with one shard, each of three members gets 70 to 130", async ({ connect }) => {

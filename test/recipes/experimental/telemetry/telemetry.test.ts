@@ -7,7 +7,7 @@ import { join } from "node:path";
 import { test } from "node:test";
 import * as grpc from "@grpc/grpc-js";
 import * as openTelemetry from "@opentelemetry/api";
-import { BasicTracerProvider, InMemorySpanExporter, SimpleSpanProcessor } from "@opentelemetry/sdk-trace-base";
+import { InMemorySpanExporter, SimpleSpanProcessor, TracerProvider } from "@opentelemetry/sdk-trace";
 import * as prometheus from "prom-client";
 import { z } from "zod";
 import {
@@ -63,7 +63,7 @@ class Contexts implements openTelemetry.ContextManager {
 
 const exporter = new InMemorySpanExporter();
 openTelemetry.trace.setGlobalTracerProvider(
-  new BasicTracerProvider({ spanProcessors: [new SimpleSpanProcessor(exporter)] }),
+  new TracerProvider({ spanProcessors: [new SimpleSpanProcessor({ exporter })] }),
 );
 openTelemetry.context.setGlobalContextManager(new Contexts());
 

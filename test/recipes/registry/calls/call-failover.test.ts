@@ -191,7 +191,7 @@ simulate("ejected instances are lost capacity, and a small second choice is not 
   const resolver = await resolve({ preferredZones: ["a", "b"], ejection: { duration: "1h", maxDuration: "1h" } });
   // The cycle has 85 turns, and may begin anywhere.
   assert.deepEqual(await tally(85, () => resolver.run(async ({ zone }) => zone!)), { a: 68, b: 14, c: 3 });
-  for (let ejected = 0; ejected < 3; ) {
+  for (let ejected = 0; ejected < 3;) {
     const { endpoint, end } = resolver.pick();
     if (endpoint.zone === "a") ejected += 1;
     end(endpoint.zone === "a" ? "unreachable" : "success");

@@ -10,15 +10,7 @@
  * - `expiry`: its registration expires, and then it responds normally. The last instance only responds.
  */
 export type Fault =
-  | "ok"
-  | "clientError"
-  | "serverError"
-  | "unavailable"
-  | "final"
-  | "reset"
-  | "timeout"
-  | "abort"
-  | "expiry";
+  "ok" | "clientError" | "serverError" | "unavailable" | "final" | "reset" | "timeout" | "abort" | "expiry";
 
 export interface ModelCall {
   /** Whether the call is idempotent and its body can be sent again. */
@@ -61,7 +53,7 @@ export class CallModel {
     const received: number[] = [];
     const untried = (): Instance[] => this.#instances.filter(({ id }) => !picked.includes(id));
     let result = "refused";
-    for (let attempts = 0; attempts < maxAttempts; ) {
+    for (let attempts = 0; attempts < maxAttempts;) {
       const others = picked.length === 0 ? [] : untried();
       const instance = others.find(({ isEjected }) => !isEjected) ?? others[0] ?? this.#firstUsable();
       picked.push(instance.id);

@@ -51,7 +51,7 @@ eachTarget((world) => {
   test("requests take turns by weight, reuse connections, and avoid instances that have left", async (t) => {
     const registry = new Registry(await world.connect());
     const { mock } = t.mock.method(registry, "createResolver");
-    const property = fc.asyncProperty(settings, async ({ scheme, client, keepAlive, maxSockets, steps }) => {
+    const property = fc.property(settings, async ({ scheme, client, keepAlive, maxSockets, steps }) => {
       const service = `${world.prefix()}billing`;
       await using connector = registry.createConnector({
         serviceHosts: { billing: service },

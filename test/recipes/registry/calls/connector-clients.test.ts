@@ -20,7 +20,8 @@ import { eachTarget } from "../../support.ts";
 import { deadAddress, listen, registerAll, tally } from "../backends.ts";
 
 const packages = [
-  ...(process.version.startsWith("v20.") ? ["undici@6.29.2", "got@14.6.5"] : ["undici@8.14.1", "got@16.3.2"]),
+  "undici@8.14.1",
+  "got@16.3.2",
   ...["axios@1.23.0", "node-fetch@3.3.2", "ws@8.23.4", "socket.io@4.8.4", "socket.io-client@4.8.4", pgPackage],
 ];
 const load = createRequire(join(await installPackages(packages), "index.js"));

@@ -36,7 +36,9 @@ async function useSocket(socket: Socket, before: readonly Step[], after: readonl
     }
   };
   for (const event of ["connect", "end", "close"]) socket.on(event, (value) => events.push(`${event} ${value}`));
-  socket.on("error", (error) => events.push(`error ${codeOf(error)}`)).on("data", (chunk) => chunks.push(chunk));
+  socket
+    .on("error", (error) => events.push(`error ${codeOf(error)}`))
+    .on("data", (chunk: Buffer) => chunks.push(chunk));
   socket.once("connect", () => run([...after, "end"]));
   run(before);
   await closeOf(socket);
@@ -106,7 +108,7 @@ eachTarget((world) => {
     test(`a stream behaves like a net.Socket whose peer ${name}`, async (t) => {
       const [plain, byName] = await dialers(t, peer);
       const names = fc.array(fc.constantFrom(...(Object.keys(steps) as Step[])), { maxLength: 3 });
-      const property = fc.asyncProperty(names, names, async (before, after) =>
+      const property = fc.property(names, names, async (before, after) =>
         assert.deepEqual(await useSocket(byName(), before, after), await useSocket(plain(), before, after)),
       );
       await fc.assert(property, { numRuns: 150 });
@@ -143,7 +145,7 @@ eachTarget((world) => {
     const createConnector = await register(server.address);
     const settings = fc.record({ keepAlive: fc.boolean(), maxSockets: fc.constantFrom(1, 2, Infinity) });
     const uses = fc.array(fc.array(fc.constantFrom(...paths), { maxLength: 4 }), { maxLength: 3 });
-    const property = fc.asyncProperty(settings, uses, async (options, batches) => {
+    const property = fc.property(settings, uses, async (options, batches) => {
       await using connector = createConnector({ ...options, timeout: 0 });
       const expected = await useAgent(new http.Agent(options), server.address, batches);
       const actual = await useAgent(connector.httpAgent, "billing", batches);

@@ -47,7 +47,7 @@ eachTarget((world) => {
     const leaving = ["deregister", "expire", "drain", "demote", "move"] as const;
     const steps = fc.array(fc.constantFrom(...harmless), { maxLength: 3 });
     for (const last of leaving) {
-      const property = fc.asyncProperty(steps, async (actions) => {
+      const property = fc.property(steps, async (actions) => {
         const { connect, registry, resolver } = await setUp(t, { filter: isPrimary });
         const register = async (at: string, id = "main") => {
           const client = await world.connect({ namespace: registry.client.namespace });

@@ -64,7 +64,7 @@ const readers: Table<(response: Response) => Promise<unknown>> = {
   readTwice: (response) => response.text().then(() => response.text()),
   ownBuffer: async ({ body }) => {
     const reader = body?.getReader({ mode: "byob" });
-    for (let size = 0; ; ) {
+    for (let size = 0; ;) {
       const read = await reader?.read(new Uint8Array(10_000));
       if (read?.done !== false) return size;
       size += read.value.length;

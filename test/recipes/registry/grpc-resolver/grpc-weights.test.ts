@@ -18,9 +18,9 @@ test("entries are as few as the weights allow, and evenly spread", () => {
   assert.equal(repeated(), "");
 });
 
-test("shares are accurate to 10% if the lightest weight is at least 1%, and never zero", () => {
+test("shares are accurate to 10% if the lightest weight is at least 1%, and never zero", async () => {
   const weights = fc.array(fc.double({ min: 1, max: 1000, noNaN: true }), { minLength: 1, maxLength: 50 });
-  fc.assert(
+  await fc.assert(
     fc.property(weights, (drawn) => {
       const entries = repeatByWeight(drawn.map((weight, entry) => ({ entry, weight })));
       assert(entries.length <= 1250);

@@ -19,7 +19,7 @@ const path = fc.array(word, { minLength: 1, maxLength: 4 }).map((words) => words
 const scopes = fc.record({ servicePrefix: fc.constantFrom("services/", "", "/", "a/", "a/.registry/", "a/unix:/") });
 const address = fc.oneof(fc.constantFrom("10.0.0.1:80", "unix:/run/x.sock", "unix:///a/b", "[::1]:80"), word);
 
-test("what we register belongs to the service it was registered for, and to no other", () => {
+test("what we register belongs to the service it was registered for, and to no other", async () => {
   const property = fc.property(
     path,
     address,
@@ -45,10 +45,10 @@ test("what we register belongs to the service it was registered for, and to no o
       assert.equal(isInstanceOf(scope, other, key, record), other === service);
     },
   );
-  fc.assert(property, { seed, numRuns: 2000 });
+  await fc.assert(property, { seed, numRuns: 2000 });
 });
 
-test("what others have registered is counted for a service that shows it", () => {
+test("what others have registered is counted for a service that shows it", async () => {
   const property = fc.property(path, address, fc.option(word), scopes, (target, at, id, scope) => {
     const key = `${scope.servicePrefix}${target}/${id ?? at}`;
     const record = parseEndpoint(JSON.stringify({ Op: 0, Addr: at, Metadata: null }));
@@ -57,10 +57,10 @@ test("what others have registered is counted for a service that shows it", () =>
     assert(isInstanceOf(scope, service, key, record), service);
     if (id === null) assert.equal(service, target);
   });
-  fc.assert(property, { seed, numRuns: 2000 });
+  await fc.assert(property, { seed, numRuns: 2000 });
 });
 
-test("no key under the prefix of a service belongs to its parent", () => {
+test("no key under the prefix of a service belongs to its parent", async () => {
   const segment = fc.oneof(word, fc.constantFrom("", "unix:", "unix:a", "http:", "a:b", ".registry"));
   const segments = fc.array(segment, { minLength: 1, maxLength: 4 }).map((all) => all.join("/"));
   const property = fc.property(segments, segments, scopes, (name, rest, scope) => {
@@ -73,5 +73,5 @@ test("no key under the prefix of a service belongs to its parent", () => {
     assert(service === undefined || `${service}/`.startsWith(`${name}/`), service);
     assert.equal(serviceOf(scope, `${scope.servicePrefix}${name}/10.0.0.1:80`), name);
   });
-  fc.assert(property, { seed, numRuns: 5000 });
+  await fc.assert(property, { seed, numRuns: 5000 });
 });

@@ -124,7 +124,7 @@ async function runHistory(world: World, steps: readonly (readonly [Action, numbe
 eachTarget((world) => {
   test("one of the processes that want an ID holds its key, and they never fight over it", async () => {
     const steps = fc.array(fc.tuple(fc.constantFrom(...actions), fc.nat(2)), { minLength: 4, maxLength: 10 });
-    const property = fc.asyncProperty(steps, (history) => runHistory(world, history));
+    const property = fc.property(steps, (history) => runHistory(world, history));
     await fc.assert(property, { numRuns: 25, endOnFailure: true });
   });
 

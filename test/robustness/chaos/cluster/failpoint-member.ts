@@ -52,7 +52,7 @@ const open = systemDisk.open.bind(systemDisk);
 systemDisk.open = (path, mode) => new SlowFile(open(path, mode));
 
 process.on("SIGUSR2", () => {
-  for (const endMs = performance.now() + blockMs; performance.now() < endMs; );
+  for (const endMs = performance.now() + blockMs; performance.now() < endMs;);
 });
 process.on("SIGWINCH", () => {
   isSlow = !isSlow;

@@ -50,7 +50,7 @@ export async function runWireClient(name: string, options: ClientOptions): Promi
   const source = new RequestSource(random, name);
   while (!signal.aborted) {
     const member = chooseMember(cluster, random);
-    for (const untilMs = recorder.now + random.below(stickMs); recorder.now < untilMs && !signal.aborted; ) {
+    for (const untilMs = recorder.now + random.below(stickMs); recorder.now < untilMs && !signal.aborted;) {
       if (member === undefined) break;
       const life = (): string => `${member.name}#${member.process.lives}`;
       if (random.below(5) === 0) {

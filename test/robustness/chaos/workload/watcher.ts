@@ -109,7 +109,7 @@ export class Follower {
   }
 
   #takeChanges(changes: readonly WatchedChange[], now: number): void {
-    for (let from = 0; from < changes.length; ) {
+    for (let from = 0; from < changes.length;) {
       const revision = (changes[from] as WatchedChange).keyValue.modRevision;
       let to = from;
       while (changes[to]?.keyValue.modRevision === revision) to++;

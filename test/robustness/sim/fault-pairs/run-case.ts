@@ -88,7 +88,7 @@ async function play(context: Context, scenario: Scenario, maxGuard: number): Pro
   await scenario(context);
   stage.log?.("all calls have ended");
   // The cleanup after one arrival can lose a request of its own.
-  for (let arrivals = -1; arrivals < injector.arrivals; ) {
+  for (let arrivals = -1; arrivals < injector.arrivals;) {
     await expectNothing(context, leftAfterCalls);
     const maxTimers = idleTimers + (stage.watchers > 0 ? maxGuard : 0);
     await expectNothing(context, () => ({ "a timer": subject.timers.size - maxTimers }), lingerMs);

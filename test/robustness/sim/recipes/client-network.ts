@@ -17,7 +17,6 @@ import type {
 } from "../../../../sdk/internal/transport.ts";
 import { Snapshots } from "../../../../server/backup/snapshots.ts";
 import { beginHistory } from "../../../../server/bootstrap/publish.ts";
-import { createDeferred } from "../../../../server/lib/deferred.ts";
 import { silentLogger as logger } from "../../../../server/lib/logger.ts";
 import { noMetrics as metrics } from "../../../../server/lib/metrics/metrics.ts";
 import type { Random } from "../../../../server/lib/random.ts";
@@ -186,7 +185,7 @@ export class Route {
 /** An async iterable that is fed by callbacks. */
 class Inbox {
   readonly #items: (Uint8Array | Error | undefined)[] = [];
-  #changed = createDeferred<void>();
+  #changed = Promise.withResolvers<void>();
 
   /** Adds a message, or ends the iteration: with an error, or normally with undefined. */
   push(item?: Uint8Array | Error): void {
@@ -196,7 +195,7 @@ class Inbox {
 
   async *[Symbol.asyncIterator](): AsyncGenerator<Uint8Array, void, undefined> {
     for (;;) {
-      if (this.#items.length === 0) await (this.#changed = createDeferred()).promise;
+      if (this.#items.length === 0) await (this.#changed = Promise.withResolvers()).promise;
       const item = this.#items.shift();
       if (item instanceof Error) throw item;
       if (item === undefined) return;
@@ -318,7 +317,7 @@ export class SimConnection implements Transport {
       const { process } = this.#life as Life;
       const limits = completeLimits({ maxStreams: [4, 16, 10_000][random.below(3)] as number });
       const pools = createPools(limits);
-      const ended = createDeferred<void>();
+      const ended = Promise.withResolvers<void>();
       const opened: MemberPipeline = new MemberPipeline(
         {
           ...{ connection, limits, clock: process.clock, requestBudget: pools.requests, observer: undefined },

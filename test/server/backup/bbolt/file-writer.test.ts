@@ -40,7 +40,7 @@ function bytes(random: Random, length: number): Buffer {
 
 /** Asserts that every page is used exactly once and every branch page has at least two children. */
 function checkPages(file: Buffer, pageBytes: number): void {
-  for (let id = 2; id * pageBytes < file.length; ) {
+  for (let id = 2; id * pageBytes < file.length;) {
     const page = file.subarray(id * pageBytes);
     assert.equal(page.readUInt32LE(0), id);
     const flags = page.readUInt16LE(8);

@@ -4,7 +4,6 @@ import { test } from "node:test";
 import { Election, Mutex, Queue } from "../../../../recipes/index.ts";
 import { type Client, connect } from "../../../../sdk/index.ts";
 import { LmdbStore } from "../../../../server/core/storage/lmdb-store.ts";
-import { createDeferred } from "../../../../server/lib/deferred.ts";
 import { systemDisk } from "../../../../server/lib/system/system-disk.ts";
 import { runInProcess } from "../../../e2e/cli/run-program.ts";
 import { iterations } from "../../../support/iterations.ts";
@@ -219,7 +218,7 @@ test("members defragment one at a time, never as leader, and not while a member 
     await waitFor(what, step, 120_000, 100);
   };
   // Copies wait for the test, so that they would overlap.
-  const mayCopy = createDeferred<void>();
+  const mayCopy = Promise.withResolvers<void>();
   const { defragment } = LmdbStore.prototype;
   const copy = t.mock.method(LmdbStore.prototype, "defragment", async function (this: LmdbStore, signal?: AbortSignal) {
     await mayCopy.promise;

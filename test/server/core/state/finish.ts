@@ -23,7 +23,7 @@ export function readAll<Result>(read: { step(maxRows: number): Result | undefine
 export function eventsOf(mvcc: MvccStore, { revision, events }: EventBatch): readonly Event[] {
   if (events !== undefined) return events;
   const all: Event[] = [];
-  for (let from: number | undefined = 0; from !== undefined; ) {
+  for (let from: number | undefined = 0; from !== undefined;) {
     const chunk = mvcc.readEventsOf(revision, from, 100);
     all.push(...chunk.events);
     from = chunk.nextSub;

@@ -10,7 +10,6 @@ import { BufferedBackend } from "../../../../server/core/storage/buffered-backen
 import { removeObsoleteGenerations } from "../../../../server/core/storage/generations.ts";
 import { LmdbStore } from "../../../../server/core/storage/lmdb-store.ts";
 import { maxTableKeyBytes, tableNames } from "../../../../server/core/storage/tables.ts";
-import { createDeferred } from "../../../../server/lib/deferred.ts";
 import { noMetrics } from "../../../../server/lib/metrics/metrics.ts";
 import { createRandom } from "../../../../server/lib/random.ts";
 import { systemClock } from "../../../../server/lib/system/system-clock.ts";
@@ -88,7 +87,7 @@ test("a load of several transactions is invisible until it ends, and blocks no f
   const { backend, dir } = open(t);
   const value = Buffer.alloc(1024 * 1024, "v");
   const rows = Array.from({ length: 20 }, (_, i): TableChange => ({ table: "events", key: `row ${10 + i}`, value }));
-  const [sent, accepted] = [createDeferred<void>(), createDeferred<void>()];
+  const [sent, accepted] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()];
   async function* chunks(): AsyncIterable<Uint8Array> {
     yield* encodeChanges(rows);
     sent.resolve();

@@ -132,7 +132,7 @@ export function contentOf(log: Wal): string[] {
   const first = log.firstIndex();
   const last = log.lastIndex();
   const lines = [`hard state ${term} ${vote} ${commit}`, `after ${log.term(first - 1)}/${first - 1}`];
-  for (let index = first; index <= last; ) {
+  for (let index = first; index <= last;) {
     const entries = log.entries(index, last + 1, 300);
     assert(typeof entries !== "string", `entry ${index}: ${String(entries)}`);
     assert.equal(entries[0]?.index, index);

@@ -123,7 +123,7 @@ test("watchers receive all of a revision that exceeds the memory limit, in sever
   scene.hub.notify(scene.bench.apply({ kind: "delete-range", range, wantsPrevious: false }).events!);
   const received: number[] = [];
   let passes = 0;
-  for (let hasMore = true; hasMore; ) {
+  for (let hasMore = true; hasMore;) {
     hasMore = scene.hub.catchUp();
     const messages = streams.flatMap((stream) => stream.take() ?? []);
     if (messages.length > 0) passes++;

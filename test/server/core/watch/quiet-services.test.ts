@@ -70,7 +70,7 @@ async function run(layout: Layout, services: number, otherWrites: number, maxSum
   const rounds = 6;
   for (let round = 0; round < rounds; round++) {
     for (const service of busy) deploy(service);
-    for (const end = bench.revision + otherWrites / rounds; bench.revision < end; ) {
+    for (const end = bench.revision + otherWrites / rounds; bench.revision < end;) {
       const key = layout.other(random);
       bench.put(key);
       if (layout.hasSiblings === true) bench.put(`${key}-final`);

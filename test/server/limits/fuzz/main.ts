@@ -42,7 +42,7 @@ async function measure(plan: Plan, { path, headers, body }: FuzzRequest): Promis
     stream.end(body, () => stream.setTimeout(idleMs, () => resolve(undefined)));
   });
   // The member may still be working on a request that it has not responded to.
-  for (let previousMs = beforeMs; !stream.readableEnded && eventLoopCpuMs(pid) - previousMs > 2; ) {
+  for (let previousMs = beforeMs; !stream.readableEnded && eventLoopCpuMs(pid) - previousMs > 2;) {
     previousMs = eventLoopCpuMs(pid);
     await sleep(idleMs);
   }

@@ -12,7 +12,6 @@ import { systemUser } from "../../../../server/core/state/auth/auth-command.ts";
 import { supportedFeatureVersions } from "../../../../server/core/state/feature-version.ts";
 import { MemoryStore } from "../../../../server/core/storage/memory-store.ts";
 import { toInitialMember } from "../../../../server/datadir/identity.ts";
-import { createDeferred } from "../../../../server/lib/deferred.ts";
 import { silentLogger } from "../../../../server/lib/logger.ts";
 import { noMetrics } from "../../../../server/lib/metrics/metrics.ts";
 import { createRandom } from "../../../../server/lib/random.ts";
@@ -69,7 +68,7 @@ export class InProcessServices {
     // Yield to the event loop like a real disk, so that busy callers do not starve it.
     const disk = new MemoryDisk({ random: createRandom(1), schedule: (_, complete) => setImmediate(complete) });
     disk.makeDir(folder);
-    const hasLeader = createDeferred<void>();
+    const hasLeader = Promise.withResolvers<void>();
     const [clock, random, logger] = [systemClock, createRandom(2), silentLogger];
     const closers: (() => Promise<void> | void)[] = [keepProcessAlive()];
     t.after(async () => {
@@ -167,7 +166,7 @@ export class InProcessServices {
     path: string,
     request: Uint8Array,
     token: string | undefined,
-    signal = new AbortController().signal,
+    signal: AbortSignal = new AbortController().signal,
   ): Promise<Uint8Array> {
     const metadata = new Map(Object.entries(token === undefined ? {} : { token }));
     const caller: LocalCaller = { metadata, connection, signal };

@@ -64,9 +64,9 @@ function messageOf(chunk: string | undefined) {
 }
 
 /** The lengths of values. Their JSON is small, near the encoder's step of 64 KiB, or many steps long. */
-const sizes = fc.sample(
+const sizes = await fc.sample(
   fc.oneof(fc.nat(3_000), fc.integer({ min: 48_900, max: 49_200 }), fc.integer({ min: 50_000, max: 700_000 })),
-  24,
+  { numRuns: 24 },
 );
 
 for (const clientScheme of ["http", "https"] as const) {

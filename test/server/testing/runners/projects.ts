@@ -94,7 +94,7 @@ export const projects: readonly Project[] = [
   },
   {
     name: "Jest with ts-jest, CommonJS",
-    packages: [jest, "ts-jest@29.4.15", "typescript@5.9.3", "@types/jest@30.0.0", "@types/node@20.19.0"],
+    packages: [jest, "ts-jest@29.4.15", "typescript@5.9.3", "@types/jest@30.0.0", "@types/node@26.6.13"],
     files: {
       "package.json": `{ "type": "commonjs" }`,
       "jest.config.js": `module.exports = { preset: "ts-jest" };`,

@@ -23,7 +23,7 @@ test("listing children page by page gives the same result when the range is spli
   const { signal } = new AbortController();
   let round = 0;
   await fc.assert(
-    fc.asyncProperty(
+    fc.property(
       fc.array(part, { minLength: 1, maxLength: 60 }),
       fc.integer({ min: 1, max: 9 }),
       async (parts, limit) => {
@@ -35,7 +35,7 @@ test("listing children page by page gives the same result when the range is spli
           .commit();
         const expected = new Set(keys.sort().map((key) => childOf(prefix, key)));
         const found: string[] = [];
-        for (let from: string | undefined = prefix; from !== undefined; ) {
+        for (let from: string | undefined = prefix; from !== undefined;) {
           const page = await readChildren(client, prefix, { from, limit, signal, splitThreshold: 0 });
           found.push(...page.children);
           from = page.next;

@@ -38,7 +38,7 @@ async function setUp(keys: readonly (readonly [key: string | Uint8Array, value: 
 
 async function idsIn(server: ConsoleServer, prefix: string): Promise<readonly string[]> {
   const ids: string[] = [];
-  for (let from: string | undefined = ""; from !== undefined; ) {
+  for (let from: string | undefined = ""; from !== undefined;) {
     const query = new URLSearchParams({ prefix, ...(from === "" ? {} : { from }) });
     const { entries, next }: ChildrenPage = (await callApi<ChildrenPage>(server, `/keys/children?${query}`)).body;
     ids.push(...entries.map(({ id }) => id));

@@ -10,7 +10,7 @@ import { startConsole } from "./console.ts";
 
 const formats: readonly TransferFormat[] = ["jsonl", "yaml"];
 
-test("arbitrary keys and values round-trip through both file formats", () => {
+test("arbitrary keys and values round-trip through both file formats", async () => {
   const part = fc.oneof(
     fc.string({ unit: "binary" }).map((text) => Buffer.from(text, "utf8")),
     fc
@@ -19,7 +19,7 @@ test("arbitrary keys and values round-trip through both file formats", () => {
     fc.uint8Array({ maxLength: 20 }).map((array) => Buffer.from(array)),
   );
   const entry = fc.record({ key: part.filter(({ length }) => length > 0), value: part, isLeased: fc.boolean() });
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(entry, { maxLength: 5 }), fc.constantFrom(...formats), (some, format) => {
       const given = new Map(some.map((one) => [one.key.toString("latin1"), one]));
       const entries = [...given].map(([key, { value, isLeased }]) => ({ key, value, isLeased }));

@@ -8,9 +8,9 @@ import { yamlAsJson } from "../../../../server/tools/console/keys/yaml-value.ts"
 import { useOf } from "../../../../server/tools/console/leases/key-use.ts";
 import { fc } from "../../../support/fast-check.ts";
 
-test("diffLines returns a minimal edit script", () => {
+test("diffLines returns a minimal edit script", async () => {
   const text = fc.array(fc.constantFrom("a", "b", "c", ""), { maxLength: 12 }).map((lines) => lines.join("\n"));
-  fc.assert(
+  await fc.assert(
     fc.property(text, text, (before, after) => {
       const lines = diffLines(before, after);
       const side = (kind: string) =>
@@ -42,11 +42,11 @@ test("diffLines falls back to one replacement beyond the edit limit", () => {
   assert.equal(lines.length, 10_000);
 });
 
-test("formatJson preserves number literals and duplicate keys", () => {
+test("formatJson preserves number literals and duplicate keys", async () => {
   const text = '{"a":12345678901234567890,"b":1.10,"a":[[],{},"\\"]}"],"c":{"d":-1e400}}';
   const set = formatJson(parseJson(text)!);
   assert.equal(set.replace(/\n\s*/g, "").replaceAll('": ', '":'), text);
-  fc.assert(
+  await fc.assert(
     fc.property(fc.jsonValue(), (value) => {
       const json = JSON.stringify(value);
       assert.deepEqual(JSON.parse(formatJson(parseJson(json)!)), JSON.parse(json));
@@ -56,7 +56,7 @@ test("formatJson preserves number literals and duplicate keys", () => {
   assert.equal(parseJson("[".repeat(1_000) + "]".repeat(1_000)), undefined, "nesting exceeds the limit");
 });
 
-test("formatYaml output parses to the same value", () => {
+test("formatYaml output parses to the same value", async () => {
   const word = fc.constantFrom(
     "yes",
     "a b",
@@ -87,7 +87,7 @@ test("formatYaml output parses to the same value", () => {
       fc.dictionary(fc.oneof(word, fc.string()), tie("value"), { maxKeys: 4, noNullPrototype: true }),
     ),
   }));
-  fc.assert(
+  await fc.assert(
     fc.property(value, (one) => {
       const json = JSON.stringify(one);
       const yaml = formatYaml(parseJson(json)!);

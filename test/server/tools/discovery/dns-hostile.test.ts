@@ -168,7 +168,7 @@ test("applies backpressure to a TCP client that does not read, and responds once
     assert(asked < count, "the server stops reading while its 64 kB responses are unread");
     let answers = 0;
     const reader = new MessageReader(() => answers++);
-    socket.on("data", (bytes) => reader.read(bytes)).resume();
+    socket.on("data", (bytes: Buffer) => reader.read(bytes)).resume();
     await waitFor("all answers are there", () => answers === count);
   } finally {
     socket.destroy();

@@ -107,7 +107,7 @@ export async function send(port: number, packet: Buffer, isTcp = false): Promise
     try {
       return await new Promise((resolve, reject) => {
         const reader = new MessageReader(resolve);
-        socket.on("data", (bytes) => reader.read(bytes)).on("error", reject);
+        socket.on("data", (bytes: Buffer) => reader.read(bytes)).on("error", reject);
         socket.write(prefixed(packet));
       });
     } finally {

@@ -127,7 +127,7 @@ test("parses wait times as Go durations, with a limit and jitter", () => {
   for (const text of ["-1", "1.5", "x", " 1", "1e3"]) assert.throws(() => parseIndex(text), { status: 400 }, text);
 });
 
-test("any input yields a filter or an HttpError", () => {
+test("any input yields a filter or an HttpError", async () => {
   const words = [
     "Service",
     "Node",
@@ -151,7 +151,7 @@ test("any input yields a filter or an HttpError", () => {
     fc.constantFrom(...words, "contains", "is", "empty", "matches", '"a"', "`b`", "8080", "-1"),
     fc.string(),
   );
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(part, { maxLength: 12 }), fc.constantFrom("", " "), (parts, space) => {
       let filter: (record: object) => boolean;
       try {

@@ -5,7 +5,6 @@ import { test } from "node:test";
 import { status } from "@grpc/grpc-js";
 import { Registry } from "../../../../recipes/index.ts";
 import { connect } from "../../../../sdk/index.ts";
-import { createDeferred } from "../../../../server/lib/deferred.ts";
 import { type LogFields, type Logger, silentLogger } from "../../../../server/lib/logger.ts";
 import { discoveryDescriptions } from "../../../../server/lib/metrics/metric-descriptions.ts";
 import { PrometheusMetrics } from "../../../../server/lib/metrics/prometheus-metrics.ts";
@@ -352,7 +351,7 @@ test("a rejected update is counted, logged once and not sent again", async () =>
 });
 
 test("host names are resolved, and a pending or failed lookup empties no list", async () => {
-  const first = createDeferred<readonly string[]>();
+  const first = Promise.withResolvers<readonly string[]>();
   let answer = first.promise;
   let lookups = 0;
   await using world = await start({
@@ -392,7 +391,7 @@ test("host names are resolved, and a pending or failed lookup empties no list", 
 });
 
 test("a slow lookup delays the first list only briefly, and its repetition delays no new name", async () => {
-  let slow = createDeferred<readonly string[]>();
+  let slow = Promise.withResolvers<readonly string[]>();
   await using world = await start({ lookup: async (host) => (host.startsWith("slow") ? slow.promise : ["10.0.0.2"]) });
   for (const address of ["10.0.0.1:80", "slow1.test:80", "slow2.test:80"]) await world.add("web", address);
   const xds = world.connect();
@@ -402,7 +401,7 @@ test("a slow lookup delays the first list only briefly, and its repetition delay
   assert.deepEqual((await xds.next("endpoints")).flatMap(localitiesOf), ["0 x1 10.0.0.1:80"]);
   slow.reject(new Error("timeout"));
   await world.clock.settle();
-  slow = createDeferred();
+  slow = Promise.withResolvers();
   await world.clock.advance(lookupIntervalMs);
   await world.add("other", "fast.test:80");
   assert.deepEqual(await endpointsOf(world.connect(), "grpc/other"), ["0 x1 10.0.0.2:80"]);

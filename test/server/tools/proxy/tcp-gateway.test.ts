@@ -54,7 +54,7 @@ test("forwards all data across a half-close", async (t) => {
   // Reads slowly, and responds only after the client's FIN.
   const port = await listen(t, (socket) => {
     const chunks: Buffer[] = [];
-    socket.on("data", (chunk) => chunks.push(chunk)).on("end", () => socket.end(Buffer.concat(chunks)));
+    socket.on("data", (chunk: Buffer) => chunks.push(chunk)).on("end", () => socket.end(Buffer.concat(chunks)));
   });
   const gateway = await startGateway(t, [port]);
   const sent = randomBytes(8 * 1024 * 1024);

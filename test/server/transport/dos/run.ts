@@ -111,7 +111,7 @@ class HonestClient {
     const { kv } = this.#client;
     await using watch = this.#client.watch(this.#key);
     await watch.ready;
-    for (const endMs = performance.now() + forMs; performance.now() < endMs; ) {
+    for (const endMs = performance.now() + forMs; performance.now() < endMs;) {
       const value = String(++this.#value);
       try {
         await this.#timed(() => kv.put(this.#key, value));

@@ -244,7 +244,7 @@ function stepOutside(random: Random, link: MemoryLink, waiting: Waiting, kind: s
 }
 
 function sendInPieces(random: Random, link: MemoryLink, bytes: Buffer): void {
-  for (let at = 0; at < bytes.length; ) {
+  for (let at = 0; at < bytes.length;) {
     const end = Math.min(bytes.length, at + 1 + random.below(random.below(3) === 0 ? 4 : 3_000));
     link.send(bytes.subarray(at, end));
     at = end;

@@ -84,7 +84,7 @@ function excerpt(line: string, other: string | undefined): string {
 
 function withoutEqual(lines: readonly DiffLine[]): readonly Part[] {
   const parts: Part[] = [];
-  for (let start = 0; start < lines.length; ) {
+  for (let start = 0; start < lines.length;) {
     let end = start;
     while (end < lines.length && lines[end]!.kind === "same") end++;
     if (end === start) {

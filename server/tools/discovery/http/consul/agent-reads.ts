@@ -1,7 +1,6 @@
 // The agent endpoints that show the caller its own registrations, as the agent on its host would.
 import { createHash } from "node:crypto";
 import type { CheckStatus } from "../../../../../recipes/index.ts";
-import { groupBy } from "../../../../lib/collections/group-by.ts";
 import type { Instance } from "../../instance.ts";
 import type { RegistryView } from "../../registry-view.ts";
 import type { HttpRequest } from "../request.ts";
@@ -39,7 +38,7 @@ const worstOf = (statuses: readonly CheckStatus[]): CheckStatus =>
 
 /** Keeps the oldest entry of each ID, so that another user cannot replace a registration by claiming its ID. */
 function firstOfEachId<T>(entries: readonly T[], idOf: (one: T) => string): readonly T[] {
-  return [...groupBy(entries, idOf).values()].map((group) => group[0]!);
+  return [...Map.groupBy(entries, idOf).values()].map((group) => group[0]!);
 }
 
 export function agentReadRoutes({ view, registrationsOf, waitFor }: AgentReadsOptions): readonly Route[] {

@@ -1,7 +1,6 @@
 // Maps the registry view to Consul's catalog model: services with tags, nodes, and an index for each subject of a
 // blocking query.
 
-import { groupBy } from "../../../../lib/collections/group-by.ts";
 import type { Instance } from "../../instance.ts";
 import type { RegistryView } from "../../registry-view.ts";
 
@@ -139,7 +138,7 @@ export class ConsulCatalog {
   }
 }
 
-const byHost = (instances: readonly Instance[]): InstancesByName => groupBy(instances, ({ host }) => host);
+const byHost = (instances: readonly Instance[]): InstancesByName => Map.groupBy(instances, ({ host }) => host);
 
 const versionsOf = (instances: readonly Instance[]): string =>
   instances.map(({ id, revision, weight }) => `${revision} ${weight} ${id}`).join("\n");
