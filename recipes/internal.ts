@@ -2,9 +2,9 @@
 export { requirePath } from "./config/check-paths.ts";
 export { parsePath, pathText } from "./config/config-path.ts";
 export { alwaysRequired, withoutSurvivor } from "./config/config-sources.ts";
-export { decodeText, parseConfigDocument, parseSetting } from "./config/config-value.ts";
+export { parseConfigDocument, parseSetting } from "./config/config-value.ts";
+export { maxDocumentDepth, maxYamlBytes } from "./config/document-limits.ts";
 export { loadConfigWithBackoff } from "./config/load-config.ts";
-export { describeExpansionExcess, describeYamlExcess, maxDocumentDepth, maxYamlBytes } from "./config/yaml-limits.ts";
 export type { RequestDiagnostics } from "./diagnostics.ts";
 export { ProbeAllowList } from "./experimental/persistent/allow-list.ts";
 export { findQuotedPath } from "./experimental/releases/release-edits.ts";

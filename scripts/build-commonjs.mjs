@@ -27,8 +27,8 @@ const manifestFile = join(root, "scripts", "quorate-client", "package.json");
 /** The protobuf runtime is bundled and not a dependency, because only 30 kB of its 3 MB are used. */
 const external = Object.keys(JSON.parse(readFileSync(manifestFile, "utf8")).dependencies);
 
-/** Loaded on demand by the configuration recipe. They are bundled because Jest cannot run an `import()`. */
-const bundled = ["@cfworker/json-schema", "jose", "yaml"];
+/** Bundled because Jest can neither require an ES module nor run the `import()` that loads one on demand. */
+const bundled = ["@exodus/bytes", "@cfworker/json-schema", "jose", "yaml"];
 
 const testingEntry = "server/testing/index";
 export const testServerBundle = join(testingDir, "testing.js");

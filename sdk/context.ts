@@ -3,12 +3,13 @@
 import { X509Certificate } from "node:crypto";
 import { readFileSync, statSync } from "node:fs";
 import { dirname, join, resolve } from "node:path";
-import { parseAddress } from "./connection/address.ts";
+import { listEndpoints, parseAddress } from "./connection/address.ts";
 import { rememberContext } from "./connection/tls-source.ts";
 import { InvalidArgumentError } from "./errors.ts";
 import { sharedState } from "./internal/copies.ts";
 import { checkOptions } from "./internal/options.ts";
 import { parseServicePrefix } from "./internal/service-prefix.ts";
+import { decodeFile } from "./internal/text.ts";
 import type { ClientOptions } from "./options.ts";
 
 export type Environment = { readonly [name: string]: string | undefined };
@@ -127,7 +128,7 @@ export function readContextFile(nameOrPath: string, path: string): Context {
     const stats = statSync(path, { throwIfNoEntry: false });
     if (stats === undefined) throw new Error(`${path} does not exist; create it with quorate context set`);
     if (!stats.isFile() || stats.size > maxFileBytes) throw new Error("expected a regular file of at most 1 MiB");
-    return { ...parseContext(readFileSync(path, "utf8"), dirname(path)), name: nameOrPath, path };
+    return { ...parseContext(decodeFile(readFileSync(path)), dirname(path)), name: nameOrPath, path };
   } catch (cause) {
     throw new InvalidArgumentError(`failed to read context ${nameOrPath}: ${(cause as Error).message}`, { cause });
   }
@@ -170,7 +171,7 @@ export function parseContext(text: string, dir: string): ContextFile {
   }
   checkNamespace(file.namespace ?? "");
   parseServicePrefix(file.servicePrefix);
-  const urls = endpoints.map((endpoint) => urlOf(endpoint, tls !== undefined));
+  const urls = urlsOf(endpoints, tls !== undefined);
   if (tls !== undefined && ![...urls, ...(fallbacks?.urls ?? [])].every((url) => parseAddress(url).isTls)) {
     throw new InvalidArgumentError("invalid endpoints: the context has TLS settings, so they must use https://");
   }
@@ -188,13 +189,13 @@ export function parseContext(text: string, dir: string): ContextFile {
 const isUrlList = (urls: unknown): boolean =>
   Array.isArray(urls) && urls.length > 0 && urls.every((url) => typeof url === "string");
 
-const urlOf = (endpoint: string, isTls: boolean): string =>
-  parseAddress(isTls && !/:\/\/|^unixs?:/.test(endpoint) ? `https://${endpoint}` : endpoint).url;
+const urlsOf = (endpoints: string | readonly string[], isTls: boolean): readonly string[] =>
+  listEndpoints(endpoints, isTls).map((endpoint) => parseAddress(endpoint).url);
 
 /** Returns the URLs of `endpoints` if all are endpoints of `context`. Only those may receive its credentials. */
-export function endpointsIn(context: Context, endpoints: readonly string[]): readonly string[] | undefined {
+export function endpointsIn(context: Context, endpoints: string | readonly string[]): readonly string[] | undefined {
   const isTls = context.endpoints.some((url) => url.startsWith("https:"));
-  const urls = endpoints.map((endpoint) => urlOf(endpoint.trim(), isTls));
+  const urls = urlsOf(endpoints, isTls);
   return urls.every((url) => context.endpoints.includes(url)) ? urls : undefined;
 }
 

@@ -1,6 +1,9 @@
 // Reads connection settings from the environment variables of the command line client.
+
+import { listEndpoints } from "./connection/address.ts";
 import { type Context, checkNamespace, clusterSettings, endpointsIn, readContext, withContextPath } from "./context.ts";
 import { InvalidArgumentError } from "./errors.ts";
+import { variableText } from "./internal/value-syntax.ts";
 import type { ClientOptions, TlsOptions } from "./options.ts";
 
 /** Returns the value of `QUORATECTL_<name>` or `ETCDCTL_<name>`; `undefined` if both are unset or empty. */
@@ -39,10 +42,12 @@ export function clientOptionsFromEnv(
   overrides: Partial<ClientOptions> = {},
   env: { readonly [name: string]: string | undefined } = process.env,
 ): ClientOptions {
-  const read: Read = (name) => env[`QUORATECTL_${name}`] || env[`ETCDCTL_${name}`] || undefined;
-  const context = env["QUORATECTL_CONTEXT"] ? readContext(env["QUORATECTL_CONTEXT"], env) : undefined;
-  const namespace = overrides.namespace ?? checkNamespace(env["QUORATECTL_NAMESPACE"] || context?.namespace || "");
-  const servicePrefix = overrides.servicePrefix ?? (env["QUORATECTL_SERVICE_PREFIX"] || context?.servicePrefix);
+  const readOwn: Read = (name) => variableText(env[`QUORATECTL_${name}`]);
+  const read: Read = (name) => readOwn(name) ?? variableText(env[`ETCDCTL_${name}`]);
+  const contextName = readOwn("CONTEXT");
+  const context = contextName === undefined ? undefined : readContext(contextName, env);
+  const namespace = overrides.namespace ?? checkNamespace(readOwn("NAMESPACE") ?? context?.namespace ?? "");
+  const servicePrefix = overrides.servicePrefix ?? readOwn("SERVICE_PREFIX") ?? context?.servicePrefix;
   const hasAuth = (overrides.credentials ?? overrides.token) !== undefined;
   return {
     ...overrides,
@@ -59,7 +64,7 @@ function clusterOf(context: Context, overrides: Partial<ClientOptions>, read: Re
   const conflict = clusterSettings.map((flag) => flag.toUpperCase().replaceAll("-", "_")).find(read);
   if (conflict !== undefined) throw invalid(conflict, "it cannot be combined with QUORATECTL_CONTEXT");
   const given = overrides.endpoints ?? read("ENDPOINTS") ?? context.endpoints;
-  const endpoints = endpointsIn(context, typeof given === "string" ? given.split(",") : given);
+  const endpoints = endpointsIn(context, given);
   if (endpoints === undefined) {
     throw new InvalidArgumentError(
       `failed to use context ${context.name}: ${String(given)} is not among its endpoints; ` +
@@ -77,9 +82,7 @@ function readCluster(overrides: Partial<ClientOptions>, read: Read): Cluster {
   const tls = overrides.tls ?? readTlsOptions(read);
   const isTls = tls !== undefined || readBoolean(read, "INSECURE_TRANSPORT") === false;
   const given = overrides.endpoints ?? read("ENDPOINTS") ?? "127.0.0.1:2379";
-  const endpoints = (typeof given === "string" ? given.split(",") : given)
-    .map((endpoint) => endpoint.trim())
-    .map((endpoint) => (isTls && !/:\/\/|^unixs?:/.test(endpoint) ? `https://${endpoint}` : endpoint));
+  const endpoints = listEndpoints(given, isTls);
   return { ...(tls === undefined ? {} : { tls }), endpoints };
 }
 
@@ -118,7 +121,7 @@ function readTlsOptions(read: Read): TlsOptions | undefined {
 
 /** Accepts the spellings of Go's `strconv.ParseBool`, as `etcdctl` does. */
 function readBoolean(read: Read, name: string): boolean | undefined {
-  const value = read(name);
+  const value = read(name)?.trim();
   if (value === undefined) return undefined;
   if (/^(1|t|true|0|f|false)$/i.test(value)) return /^[1t]/i.test(value);
   throw invalid(name, `expected true or false, got ${JSON.stringify(value)}`);

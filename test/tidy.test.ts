@@ -16,13 +16,14 @@ type Rule = { readonly prefix: string; readonly may: readonly string[] };
 // The first rule whose prefix matches a file lists what the file may import: path prefixes, "package:NAME",
 // "node:NAME", or "node:" for all built-in modules. A file may always import from its own module.
 const rules: readonly Rule[] = [
-  // The server shares the SDK's timers, deferred promises, JSON readers and escaping through these files.
+  // The server shares the SDK's timers, deferred promises, readers of input and escaping through these files.
   { prefix: "server/lib/clock.ts", may: ["sdk/internal/clock.ts"] },
   { prefix: "server/lib/sleep.ts", may: ["sdk/internal/clock.ts"] },
   { prefix: "server/lib/abort.ts", may: ["sdk/internal/abort.ts"] },
   { prefix: "server/lib/json-fields.ts", may: ["sdk/internal/json-fields.ts"] },
   { prefix: "server/lib/escape-controls.ts", may: ["sdk/internal/escape-controls.ts"] },
   { prefix: "server/lib/shell-quote.ts", may: ["sdk/internal/shell-quote.ts"] },
+  { prefix: "server/lib/user-input.ts", may: ["sdk/internal/"] },
   { prefix: "server/lib/system/system-clock.ts", may: ["sdk/internal/clock.ts", "node:"] },
   {
     prefix: "server/lib/system/",
@@ -260,7 +261,7 @@ const rules: readonly Rule[] = [
       "package:@hono/node-server",
       "package:hono",
       "package:zod",
-      "package:yaml",
+      "recipes/config/yaml.ts",
       "node:",
     ],
   },
@@ -290,8 +291,8 @@ const rules: readonly Rule[] = [
       "proto/gen/etcdserverpb/rpc.ts",
       "proto/gen/quoratepb/",
       "package:yargs",
+      "package:@exodus/bytes",
       "package:mustache",
-      "package:yaml",
       "package:string-width",
       "package:@inquirer/password",
       "package:cross-spawn",
@@ -358,6 +359,7 @@ const rules: readonly Rule[] = [
   },
   { prefix: "server/embedded.ts", may: ["server/", "sdk/index.ts", "sdk/internal/warn.ts"] },
   { prefix: "server/", may: ["server/", "node:"] },
+  { prefix: "sdk/internal/text.ts", may: ["package:@exodus/bytes", "node:buffer"] },
   {
     prefix: "sdk/",
     may: ["proto/gen/", "package:@grpc/grpc-js", "package:nice-grpc", "package:nice-grpc-common", "node:"],
@@ -394,7 +396,7 @@ const packageHomes: { readonly [name: string]: readonly string[] } = {
   lmdb: ["server/core/storage/lmdb-"],
   "prom-client": ["server/lib/metrics/prometheus-metrics.ts"],
   yargs: ["server/cli/"],
-  yaml: ["server/cli/", "server/tools/console/", "recipes/config/config-value.ts"],
+  yaml: ["recipes/config/yaml.ts"],
 };
 
 const pureModules = ["server/core/raft/", "server/core/state/", "server/core/watch/"];

@@ -1,18 +1,10 @@
 // Lossless parsing of configuration values: a string is converted only if no information is lost.
-import { isUtf8 } from "node:buffer";
 import { isTooDeep } from "../../sdk/internal/json-fields.ts";
 import { reasonOf } from "../errors.ts";
 import { ConfigError } from "./config-error.ts";
 import { type ConfigTree, findPaths, isTree, type Path, pathId, pathText, valueAt } from "./config-tree.ts";
-import {
-  describeDuplicateKey,
-  describeEnvFile,
-  describeJsonError,
-  describeYamlError,
-  describeYamlMistake,
-  lineAt,
-} from "./document-errors.ts";
-import { depthProblem, describeExpansionExcess, describeYamlExcess, maxDocumentDepth } from "./yaml-limits.ts";
+import { describeDuplicateKey, describeEnvFile, describeJsonError, describeYamlMistake } from "./document-errors.ts";
+import { depthProblem, maxDocumentDepth } from "./document-limits.ts";
 
 /**
  * The other reading of values that were parsed from text, by `pathId`. Text does not say whether `483920` is a number
@@ -102,8 +94,6 @@ export function readingsOf(parsed: unknown, entry: string | undefined, isDocumen
 interface Readings {
   readonly typed: unknown;
   readonly literal: unknown;
-  /** Describes valid syntax that is probably not meant as such. */
-  readonly mistake?: string | undefined;
 }
 
 /** An unquoted scalar. */
@@ -113,7 +103,7 @@ interface Scalar {
   readonly value: unknown;
 }
 
-interface ReadDocument extends Pick<Readings, "mistake"> {
+interface ReadDocument {
   readonly tree: ConfigTree;
   readonly scalars: readonly Scalar[];
 }
@@ -121,12 +111,15 @@ interface ReadDocument extends Pick<Readings, "mistake"> {
 async function readDocument(source: string): Promise<ReadDocument> {
   // Strip the byte order mark that some editors write.
   const text = source.replace(/^\uFEFF/, "");
+  // YAML would read the line `A=b: c` as the key `A=b`.
+  const envFile = describeEnvFile(text);
+  if (envFile !== undefined) throw invalidDocument(envFile);
   // Malformed JSON is often valid YAML with another meaning, so it is never parsed as YAML.
-  const { typed, literal, mistake } = isJsonLike(text) ? readJson(text) : await readYaml(text);
-  if (!isTree(typed)) throw invalidDocument(describeEnvFile(text) ?? "the document has no keys at its top level");
+  const { typed, literal } = isJsonLike(text) ? readJson(text) : await readYaml(text);
+  if (!isTree(typed)) throw invalidDocument("the document has no keys at its top level");
   const paths = findPaths(literal, (inner, path) => typeof inner === "string" && inner !== valueAt(typed, path));
   const scalars = paths.map((path) => ({ path, text: valueAt(literal, path) as string, value: valueAt(typed, path) }));
-  return { tree: typed, scalars, mistake };
+  return { tree: typed, scalars };
 }
 
 /** Whether the text starts with a brace, possibly after comments in the style of JavaScript. */
@@ -150,36 +143,23 @@ function readJson(text: string): Readings {
   if (isTooDeep(text, maxDocumentDepth)) throw excessiveDocument(depthProblem);
   const typed = parseValue(text);
   if (!isTree(typed)) throw invalidDocument(describeJsonError(text));
+  const duplicate = describeDuplicateKey(text);
+  if (duplicate !== undefined) throw invalidDocument(duplicate);
   const isChanged = (token: string): boolean =>
     isOutOfRange(token) || (String(Number(token)) !== token && !serializedFloat.test(token));
   return { typed, literal: parseQuoting(text, isChanged) };
 }
 
 async function readYaml(text: string): Promise<Readings> {
-  const yaml = await import("yaml");
-  const excess = describeYamlExcess(yaml, text);
-  if (excess !== undefined) throw excessiveDocument(excess);
-  // These two take quadratic time. Duplicate keys are found below.
-  const linear = { uniqueKeys: false, prettyErrors: false };
-  const document = yaml.parseDocument(text, { merge: true, stringKeys: true, logLevel: "error", ...linear });
-  // The parser's messages quote the text, which may contain secrets. An unknown tag is only a warning to the parser.
-  const [error] = [...document.errors, ...document.warnings];
-  if (error !== undefined)
-    throw invalidDocument(describeEnvFile(text) ?? describeYamlError(text, error.pos[0], error.code));
-  const expansion = describeExpansionExcess(yaml, document.contents);
-  if (expansion !== undefined) throw excessiveDocument(expansion);
-  let mistake: string | undefined;
+  const yaml = await import("./yaml.ts");
+  const parsed = yaml.parseYaml(text);
+  if ("problem" in parsed) throw (parsed.isExcess ? excessiveDocument : invalidDocument)(parsed.problem);
+  const { document } = parsed;
   const isInBraces = yaml.isMap(document.contents) && document.contents.flow === true;
   yaml.visit(document, {
     Scalar(_, node) {
-      mistake ??= describeYamlMistake(text, node, isInBraces);
-    },
-    Map(_, { items }) {
-      const names = new Set<unknown>();
-      for (const key of items.map((item) => item.key).filter(yaml.isScalar)) {
-        if (names.has(key.value)) throw invalidDocument(describeYamlError(text, key.range?.[0] ?? 0, "DUPLICATE_KEY"));
-        names.add(key.value);
-      }
+      const mistake = describeYamlMistake(text, node, isInBraces);
+      if (mistake !== undefined) throw invalidDocument(mistake);
     },
   });
   // Editing the nodes, instead of the result, also covers aliases and merged mappings.
@@ -194,20 +174,12 @@ async function readYaml(text: string): Promise<Readings> {
   };
   try {
     const typed = withTexts((source) => /^[+-]?\d+$/.test(source) && isOutOfRange(source.replace("+", "")));
-    return { typed, literal: withTexts(() => true), mistake };
+    return { typed, literal: withTexts(() => true) };
   } catch (cause) {
-    if (!/alias/i.test(reasonOf(cause))) throw invalidDocument("a merge key (<<) or a tag has an invalid value");
-    let line = "";
-    const anchors = new Set<string | undefined>();
-    yaml.visit(document, {
-      Value: (_, node) => void anchors.add(node.anchor),
-      Alias(_, node) {
-        if (anchors.has(node.source)) return undefined;
-        line = `line ${lineAt(text, node.range?.[0] ?? 0)}: `;
-        return yaml.visit.BREAK;
-      },
-    });
-    throw invalidDocument(`${line}invalid alias; quote a value that starts with *`);
+    // The package's message may quote the text.
+    throw /alias/i.test(reasonOf(cause))
+      ? excessiveDocument("an anchor has too many aliases")
+      : invalidDocument("a merge key (<<) or a tag has an invalid value");
   }
 }
 
@@ -251,13 +223,7 @@ const maxListedScalars = 20;
  *   not quote it.
  */
 export async function parseConfigDocument(text: string): Promise<ConfigTree> {
-  // YAML would read the line `A=b: c` as the key `A=b`.
-  const envFile = describeEnvFile(text);
-  if (envFile !== undefined) throw invalidDocument(envFile);
-  const { tree, scalars, mistake } = await readDocument(text);
-  if (mistake !== undefined) throw invalidDocument(mistake);
-  const duplicate = isJsonLike(text) ? describeDuplicateKey(text) : undefined;
-  if (duplicate !== undefined) throw invalidDocument(duplicate);
+  const { tree, scalars } = await readDocument(text);
   const issues = scalars.filter(isLossy).map(({ path, value }) => {
     // The value may be a secret, so the message shows an example instead.
     const [reading, form] =
@@ -280,9 +246,4 @@ export async function parseSetting(path: Path, text: string): Promise<unknown> {
   if (typeof value !== "object" || value === null) return text === text.trim() ? value : text;
   const document = path.reduceRight((inner, name) => `{${JSON.stringify(name)}:${inner}}`, text);
   return valueAt(await parseConfigDocument(document), path);
-}
-
-/** Decodes UTF-8 and keeps a byte order mark. Returns `undefined` for other bytes, instead of replacing them. */
-export function decodeText(bytes: Uint8Array): string | undefined {
-  return isUtf8(bytes) ? Buffer.from(bytes).toString() : undefined;
 }

@@ -1,4 +1,5 @@
 // The names of environment variables, for `envSource` and `quorate config exec`.
+import { variableText } from "../../sdk/internal/value-syntax.ts";
 import type { Path } from "./config-tree.ts";
 
 export interface Variable {
@@ -49,6 +50,6 @@ export function readVariables(
   return settings.sort().map((name) => {
     const parts = name.slice(prefix.length).split("__");
     const path = parts.map((part) => (isMixedCase(part) ? part : toCamelCase(part)));
-    return { name, prefix, path, text: all[name]!, isInjected: services.has(serviceOf(name)) };
+    return { name, prefix, path, text: variableText(all[name]) ?? "", isInjected: services.has(serviceOf(name)) };
   });
 }

@@ -53,15 +53,25 @@ export function describeDuplicateKey(text: string): string | undefined {
   return undefined;
 }
 
-/** Describes a text that starts like a `.env` file. */
-export function describeEnvFile(text: string): string | undefined {
-  const lines = text.split("\n");
+/** Returns the number of the first line that is not blank or a comment, if that line has the form `NAME=`. */
+function firstAssignmentLine(text: string): number | undefined {
+  const lines = text.split(/\r\n?|\n/);
   const first = lines.findIndex((line) => !/^\s*(#|$)/.test(line));
-  if (!/^\s*(export\s+)?[A-Za-z_][\w.-]*\s*=/.test(lines[first] ?? "")) return undefined;
-  return `line ${first + 1}: NAME=value, as in a .env file, is not supported; write NAME: "value"`;
+  return /^\s*(export\s+)?[A-Za-z_][\w.-]*\s*=/.test(lines[first] ?? "") ? first + 1 : undefined;
+}
+
+/** Whether a text starts like a `.env` file. No document may start like that. */
+export const isEnvFile = (text: string): boolean => firstAssignmentLine(text) !== undefined;
+
+export function describeEnvFile(text: string): string | undefined {
+  const line = firstAssignmentLine(text);
+  return line === undefined
+    ? undefined
+    : `line ${line}: NAME=value, as in a .env file, is not supported; write NAME: "value"`;
 }
 
 const yamlReasons: { readonly [code: string]: string } = {
+  BAD_ALIAS: "invalid alias; quote a value that starts with *",
   DUPLICATE_KEY: "duplicate key; remove one of the two",
   MULTIPLE_DOCS: "a second document starts here; remove it",
   TAB_AS_INDENT: "YAML is indented with spaces, not tabs",

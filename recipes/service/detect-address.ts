@@ -12,6 +12,7 @@ import {
   isWildcard,
   sourceAddress,
 } from "../../sdk/internal/own-address.ts";
+import { variableText } from "../../sdk/internal/value-syntax.ts";
 import { splitAddress } from "../registry/records/address.ts";
 
 /**
@@ -20,7 +21,7 @@ import { splitAddress } from "../registry/records/address.ts";
  * @throws InvalidArgumentError if the variable has a member's prefix. Detection would advertise another address.
  */
 export function configuredAddress(option: string | undefined, env = process.env): string | undefined {
-  const address = option ?? (env["QUORATECTL_ADVERTISE_ADDRESS"] || undefined);
+  const address = option ?? variableText(env["QUORATECTL_ADVERTISE_ADDRESS"]);
   if (address === undefined && env["QUORATE_ADVERTISE_ADDRESS"]) {
     throw new InvalidArgumentError(
       "invalid QUORATE_ADVERTISE_ADDRESS: only a member reads QUORATE_ variables; set QUORATECTL_ADVERTISE_ADDRESS",

@@ -17,6 +17,7 @@ import {
 import { runDetached } from "../internal/async-context.ts";
 import { type Timer, waitAtMost } from "../internal/clock.ts";
 import { expiryMsOf, firstIssuedMsOf, renewalTtlMsOf } from "../internal/renewable-certificate.ts";
+import { decodeLossily } from "../internal/text.ts";
 import { warn } from "../internal/warn.ts";
 import type { Logger } from "../logger.ts";
 import type { TlsOptions, TlsSource } from "../options.ts";
@@ -195,7 +196,7 @@ async function fileIdOf(source: TlsSource): Promise<string> {
 /** Replaces the older copies of the renewed certificates in a PEM file or a context file, and keeps everything else. */
 async function store(file: { readonly path: string; readonly isContext: boolean }, renewal: Renewal): Promise<void> {
   const path = await realpath(file.path);
-  const text = await readFile(path, "utf8");
+  const text = decodeLossily(await readFile(path));
   const format = (change: (pem: string) => string): string => {
     const update = (_: string, value: unknown) => (typeof value === "string" ? change(value) : value);
     return `${file.isContext ? JSON.stringify(JSON.parse(text), update, 2) : change(text).trimEnd()}\n`;

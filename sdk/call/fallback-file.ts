@@ -1,10 +1,12 @@
 // Keeps a client's fallbacks in its context file, so that it can start after all of the file's endpoints are gone.
+
 import { readFileSync } from "node:fs";
 import { realpath } from "node:fs/promises";
 import { isDeepStrictEqual } from "node:util";
 import { parseAddress } from "../connection/address.ts";
 import type { Metadata } from "../connection/connection.ts";
 import { readContextFile, type SavedFallbacks } from "../context.ts";
+import { decodeFile } from "../internal/text.ts";
 import { warn } from "../internal/warn.ts";
 import type { Logger } from "../logger.ts";
 import { checkOnVolume, replaceCredentialFile } from "./credential-file.ts";
@@ -59,7 +61,7 @@ export class FallbackFile {
       if (!this.#areOwnEndpoints(file.endpoints)) return;
       const fallbacks = urls.length === 0 ? undefined : { urls, learnedFrom: file.endpoints, ...identity };
       if (!isDeepStrictEqual(file.fallbacks, fallbacks)) {
-        const text = JSON.stringify({ ...JSON.parse(readFileSync(path, "utf8")), fallbacks }, null, 2);
+        const text = JSON.stringify({ ...JSON.parse(decodeFile(readFileSync(path))), fallbacks }, null, 2);
         await replaceCredentialFile(path, `${text}\n`);
       }
       await checkOnVolume(path);

@@ -1,7 +1,9 @@
 // Parses endpoint and proxy URLs.
+
 import { unescape as percentDecode } from "node:querystring";
 import { InvalidArgumentError } from "../errors.ts";
 import { redactUrl } from "../internal/redact-url.ts";
+import { splitList } from "../internal/value-syntax.ts";
 
 export interface Address {
   /** The normalized URL, as shown in errors and in `client.inspect()`. */
@@ -18,7 +20,8 @@ const defaultPort = 2379;
  * Reads `http://host:port`, `https://host:port`, `unix:///path`, `unixs:///path` (TLS) or a bare `host:port`.
  * The port defaults to 2379.
  */
-export function parseAddress(endpoint: string): Address {
+export function parseAddress(given: string): Address {
+  const endpoint = given.trim();
   const unix = /^(unixs?):(?:\/\/)?(.+)$/.exec(endpoint);
   if (unix !== null) {
     const [, scheme, path] = unix as unknown as readonly [string, string, string];
@@ -29,6 +32,8 @@ export function parseAddress(endpoint: string): Address {
   const invalid = (expected: string) =>
     new InvalidArgumentError(`invalid endpoint: expected ${expected}, got ${JSON.stringify(redactUrl(endpoint))}`);
   if (text.includes("@")) throw invalid("a URL without a user or password, which belong in the credentials");
+  // `URL` would drop a line break, and so join the names of two hosts.
+  if (/\s/.test(text)) throw invalid("commas between endpoints, and no white space in one");
   if (!URL.canParse(text)) throw invalid("a URL such as http://host:2379");
   const parsed = new URL(text);
   const isPlain = parsed.pathname === "/" && parsed.search === "" && parsed.hash === "";
@@ -36,9 +41,9 @@ export function parseAddress(endpoint: string): Address {
     throw invalid("an http, https, unix or unixs URL without a path, query or user");
   }
   const isTls = parsed.protocol === "https:";
-  // `URL` drops ports 80 and 443, but the default here is 2379, so the port is read from the original string.
-  const written = /:(\d+)\/?$/.exec(text)?.[1];
-  const port = written === undefined ? defaultPort : Number(written);
+  // `URL` drops the default port of its scheme, but the default here is 2379. The other scheme keeps that port.
+  const written = parsed.port || new URL(text.replace(/^[^:]*/, isTls ? "http" : "https")).port;
+  const port = written === "" ? defaultPort : Number(written);
   const host = parsed.hostname.replace(/^\[(.*)\]$/, "$1");
   // The IPv6 zone selects a local interface and is not sent to the server.
   const authority = `${parsed.hostname}:${port}`;
@@ -46,6 +51,12 @@ export function parseAddress(endpoint: string): Address {
   const url = `${parsed.protocol}//[${host}%${zone}]:${port}`;
   return { url, isTls, authority, target: { host: `${host}%${zone}`, port } };
 }
+
+/** Returns the endpoints of a list or of a comma-separated text. If `isTls`, one without a scheme gets `https://`. */
+export const listEndpoints = (given: string | readonly string[], isTls = false): readonly string[] =>
+  (typeof given === "string" ? splitList(given) : given.map((endpoint) => endpoint.trim())).map((endpoint) =>
+    isTls && !/:\/\/|^unixs?:/.test(endpoint) ? `https://${endpoint}` : endpoint,
+  );
 
 /**
  * Removes the zone from an address such as `[fe80::1%eth0]`, which `URL` cannot parse. The `%` may be encoded as `%25`

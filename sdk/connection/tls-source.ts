@@ -7,6 +7,7 @@ import { createSecureContext, type SecureContextOptions } from "node:tls";
 import { InvalidArgumentError } from "../errors.ts";
 import { sharedState } from "../internal/copies.ts";
 import { checkOptions } from "../internal/options.ts";
+import { decodePem } from "../internal/pem.ts";
 import { type WarningSource, warn } from "../internal/warn.ts";
 import type { TlsOptions, TlsSource } from "../options.ts";
 
@@ -126,12 +127,15 @@ export async function readSource(source: TlsSource | undefined): Promise<TlsOpti
   return read;
 }
 
-async function readPem(name: string, path: string | undefined): Promise<Uint8Array | undefined> {
+async function readPem(
+  name: "caFile" | "certFile" | "keyFile",
+  path: string | undefined,
+): Promise<Uint8Array | undefined> {
   if (path === undefined) return undefined;
   try {
-    return await readFile(path);
+    return decodePem(await readFile(path), name === "keyFile" ? "private key" : "certificate");
   } catch (cause) {
-    throw new InvalidArgumentError(`tls.${name}: ${(cause as Error).message}`, { cause });
+    throw new InvalidArgumentError(`failed to read tls.${name} ${path}: ${(cause as Error).message}`, { cause });
   }
 }
 

@@ -1,4 +1,5 @@
 // The AWS SDK for JavaScript ignores the proxy variables and AWS_CA_BUNDLE. These agents apply them, as the AWS CLI does.
+
 import { readFileSync } from "node:fs";
 import { type ClientRequest, Agent as HttpAgent } from "node:http";
 import { Agent as HttpsAgent } from "node:https";
@@ -7,6 +8,7 @@ import { Agent, type AgentConnectOpts } from "agent-base";
 import { HttpProxyAgent } from "http-proxy-agent";
 import { HttpsProxyAgent } from "https-proxy-agent";
 import { familyOf } from "../../sdk/internal/loopback.ts";
+import { decodePem } from "../lib/user-input.ts";
 
 /**
  * An unusable variable fails only the requests that need it: it may be meant for other programs, and a member must start
@@ -41,12 +43,10 @@ function readCaBundle(path: string | undefined): Trust | FailingAgent {
   if (!path) return {};
   let ca: string;
   try {
-    ca = readFileSync(path, "utf8");
+    ca = decodePem(readFileSync(path), "certificate").toString();
   } catch (cause) {
-    return new FailingAgent(`AWS_CA_BUNDLE is unreadable: ${(cause as Error).message}`);
+    return new FailingAgent(`failed to read AWS_CA_BUNDLE ${path}: ${(cause as Error).message}`);
   }
-  if (!ca.includes("-----BEGIN CERTIFICATE-----"))
-    return new FailingAgent(`AWS_CA_BUNDLE has no PEM certificate: ${path}`);
   return { ca };
 }
 

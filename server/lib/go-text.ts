@@ -93,30 +93,6 @@ export function goDuration(nanoseconds: number): string {
   return minutes < 60 ? `${minutes}m${seconds}` : `${Math.floor(minutes / 60)}h${minutes % 60}m${seconds}`;
 }
 
-const unitMs: { readonly [unit: string]: number } = {
-  ns: 1e-6,
-  us: 1e-3,
-  µs: 1e-3,
-  μs: 1e-3,
-  ms: 1,
-  s: 1000,
-  m: 60_000,
-  h: 3_600_000,
-};
-
-/** Parses a Go duration such as `1h30m`, `1.5s`, `100ms` or `0` into milliseconds. */
-export function parseDurationMs(text: string): number | undefined {
-  const sign = text.startsWith("-") ? -1 : 1;
-  const body = text.replace(/^[+-]/, "");
-  if (body === "0") return 0;
-  if (!/^((\d+(\.\d*)?|\.\d+)(ns|us|µs|μs|ms|s|m|h))+$/.test(body)) return undefined;
-  let totalMs = 0;
-  for (const [, amount, unit] of body.matchAll(/([\d.]+)(ns|us|µs|μs|ms|s|m|h)/g)) {
-    totalMs += Number(amount) * unitMs[unit!]!;
-  }
-  return sign * totalMs;
-}
-
 const trimmed = (value: number, digits: number): string => value.toFixed(digits).replace(/\.?0+$/, "");
 
 /** Formats a lease ID as 16 hexadecimal digits, like etcdctl. */

@@ -1,5 +1,6 @@
 // Resolves the certificate of the client or peer listener: the configured one, or a self-signed one that is stored in
 // the data directory.
+
 import { join } from "node:path";
 import type { AutoTls } from "../config.ts";
 import { StartError } from "../datadir/identity.ts";
@@ -7,6 +8,7 @@ import type { Clock } from "../lib/clock.ts";
 import { tcpTargetsOf } from "../transport/listen-url.ts";
 import { loadOrCreateSelfSigned } from "../transport/tls/self-signed.ts";
 import { type TlsConfig, TlsContext } from "../transport/tls/tls-context.ts";
+import { loadKeyPair } from "../transport/tls/tls-files.ts";
 import { describeCertificates } from "./certificate-metrics.ts";
 import type { MemberContext } from "./context.ts";
 
@@ -41,7 +43,17 @@ export async function openTls(
   certificates: TlsConfig | undefined,
 ): Promise<TlsContext | undefined> {
   if (certificates === undefined) return undefined;
-  const tls = await TlsContext.open(certificates, env.clock, logger);
+  const flagPrefix = side === "peer" ? "peer-" : "";
+  const { clientCertFile, clientKeyFile } = certificates;
+  let tls: TlsContext;
+  try {
+    // Otherwise these files would first be read when a peer is dialed.
+    if (clientCertFile !== undefined && clientKeyFile !== undefined)
+      loadKeyPair(`${flagPrefix}client-`, clientCertFile, clientKeyFile);
+    tls = await TlsContext.open({ ...certificates, flagPrefix }, env.clock, logger);
+  } catch (cause) {
+    throw new StartError((cause as Error).message, { cause });
+  }
   parts.add(() => tls.close());
   describeCertificates(metrics, side, tls, certificates);
   return tls;

@@ -1,4 +1,5 @@
 // Client-side TLS for peer connections: the certificate to present and the verification of the peer.
+
 import { X509Certificate } from "node:crypto";
 import { readFileSync } from "node:fs";
 import type { ConnectionOptions, TLSSocket } from "node:tls";
@@ -7,6 +8,7 @@ import { checkAllowedNames } from "../transport/tls/client-verifier.ts";
 import { certificateRejection } from "../transport/tls/rejection.ts";
 import { Revocations } from "../transport/tls/revocations.ts";
 import type { TlsConfig } from "../transport/tls/tls-context.ts";
+import { loadAuthorities, loadKeyPair } from "../transport/tls/tls-files.ts";
 
 export interface PeerClientTls extends ConnectionOptions {
   /** Call it once, after the handshake. Returns the reason if the peer must be rejected although its chain is trusted. */
@@ -20,13 +22,11 @@ export async function peerClientTls(config: TlsConfig): Promise<PeerClientTls> {
   const { clientCertFile, clientKeyFile, certFile, keyFile, trustedCaFile, minVersion, maxVersion } = config;
   const hasOwn = clientCertFile !== undefined && clientKeyFile !== undefined;
   const version = (text: string): "TLSv1.2" | "TLSv1.3" => (text === "TLS1.3" ? "TLSv1.3" : "TLSv1.2");
-  const [certPath, keyPath] = hasOwn ? [clientCertFile, clientKeyFile] : [certFile, keyFile];
-  const cert = readFileSync(certPath);
   return {
-    cert,
-    // If one file holds the certificate and the key, read it once: it may be replaced between two reads.
-    key: keyPath === certPath ? cert : readFileSync(keyPath),
-    ...(trustedCaFile === undefined ? {} : { ca: readFileSync(trustedCaFile), allowPartialTrustChain: true }),
+    ...(hasOwn ? loadKeyPair("peer-client-", clientCertFile, clientKeyFile) : loadKeyPair("peer-", certFile, keyFile)),
+    ...(trustedCaFile === undefined
+      ? {}
+      : { ca: loadAuthorities("peer-", trustedCaFile), allowPartialTrustChain: true }),
     minVersion: version(minVersion ?? "TLS1.2"),
     ...(maxVersion === undefined ? {} : { maxVersion: version(maxVersion) }),
     // Not `checkServerIdentity`: the chain that it receives is linked by name, which lets a peer hide a revoked CA.
@@ -57,5 +57,8 @@ function faultOfMember(socket: TLSSocket, config: TlsConfig, revocations: Revoca
 
 async function readRevocations({ crlFile, trustedCaFile }: TlsConfig): Promise<Revocations | undefined> {
   if (crlFile === undefined) return undefined;
-  return Revocations.load(readFileSync(crlFile), trustedCaFile === undefined ? undefined : readFileSync(trustedCaFile));
+  return Revocations.load(
+    readFileSync(crlFile),
+    trustedCaFile === undefined ? undefined : loadAuthorities("peer-", trustedCaFile),
+  );
 }

@@ -28,12 +28,25 @@ function toList(range: string, first: string, last: string, step: string): strin
   return length > 0 ? Array.from({ length }, (_, index) => Number(first) + index * Number(step)).join() : range;
 }
 
+/** Rejects the patterns of other schedulers that Croner would accept with another meaning. */
+function checkDialect(pattern: string): void {
+  const fields = pattern.trim().split(/\s+/);
+  // AWS requires a `?` for one of its two day fields. In a pattern with seconds, these are the hour and the month.
+  if (/^\s*(cron|rate)\(/.test(pattern) || (fields.length === 6 && [fields[2], fields[4]].includes("?"))) {
+    throw new Error("this is the dialect of AWS; write five fields without the year, * for ?, and weekdays by name");
+  }
+  if (fields.length > 5 && fields[3] === "?" && /(^|[,-])\d/.test(fields[5]!)) {
+    throw new Error("day 1 of the week is Sunday in the dialect of Quartz, and Monday here; write weekdays by name");
+  }
+}
+
 export function parseCron(pattern: string, timeZone: string, now: Date): Cron {
   checkType(pattern, "string", "cron pattern");
   checkType(timeZone, "string", "timeZone");
   try {
     // Croner would use the local time zone, on which instances may disagree.
     if (timeZone === "") throw new Error("the time zone is empty");
+    checkDialect(pattern);
     const cron = createCron(pattern, timeZone);
     if (cron.nextRun(now) === null) throw new Error("it matches no future time");
     return cron;

@@ -22,7 +22,7 @@ import {
   valueAt,
   withValueAt,
 } from "../../config/config-tree.ts";
-import { depthProblem, maxDocumentDepth } from "../../config/yaml-limits.ts";
+import { depthProblem, maxDocumentDepth } from "../../config/document-limits.ts";
 import {
   findMoved,
   forget,

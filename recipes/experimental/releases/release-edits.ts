@@ -11,7 +11,7 @@ import {
   valueAt,
   withValueAt,
 } from "../../config/config-tree.ts";
-import { depthProblem, maxDocumentDepth } from "../../config/yaml-limits.ts";
+import { depthProblem, maxDocumentDepth } from "../../config/document-limits.ts";
 import type { Publisher } from "./publisher.ts";
 import { copyValues, type Draft, draftValues, isUnchanged, type SecretOptions } from "./release-draft.ts";
 import { isEncrypted } from "./release-secrets.ts";

@@ -1,7 +1,7 @@
 // Declarations of client commands and their flags. Parsing, help, completion and the CLI reference are derived from them.
 import type { FlagDeclaration } from "../yargs.ts";
 
-export type ClientFlagType = "string" | "boolean" | "integer" | "duration" | "list";
+export type ClientFlagType = "string" | "boolean" | "integer" | "size" | "duration" | "list";
 
 export interface ClientFlag extends FlagDeclaration {
   readonly type: ClientFlagType;
@@ -69,6 +69,7 @@ export const flag = {
   string: flagOfType("string", ""),
   boolean: flagOfType("boolean", "false"),
   integer: flagOfType("integer", "0"),
+  size: flagOfType("size", "0"),
   duration: flagOfType("duration", "0s"),
   list: flagOfType("list", ""),
 } as const;

@@ -1,17 +1,17 @@
 // Creates SDK clients from the global flags: endpoints, TLS, credentials and timeouts.
 
 import { statSync } from "node:fs";
-import { parseAddress } from "../../../sdk/connection/address.ts";
+import { listEndpoints, parseAddress } from "../../../sdk/connection/address.ts";
 import { checkNamespace, readContext, withContextPath } from "../../../sdk/context.ts";
 import type { Client, ClientOptions, Logger, TlsOptions } from "../../../sdk/index.ts";
 import type { Credentials } from "../../../sdk/internal.ts";
 import { type Side, withTlsFlags } from "../credentials/tls-advice.ts";
-import { badArguments, CommandError } from "./command-error.ts";
+import { badArguments } from "./command-error.ts";
 import type { FlagValues } from "./flag-values.ts";
 import type { Io } from "./io.ts";
 import { promptPassword } from "./prompt.ts";
 import { toBytes } from "./raw-text.ts";
-import { readLimitedFile } from "./read-input.ts";
+import { readKeyPair, readPemFile } from "./read-input.ts";
 
 /** Imports the client on demand, because commands such as `version` and `completion` never connect. */
 async function connect(options: ClientOptions): Promise<Client> {
@@ -48,7 +48,7 @@ export async function readClientOptions({
     throw badArguments("--user and --auth-jwt-token are mutually exclusive");
   const credentials = await readCredentials(flags, io, "");
   const tls = readTls(flags, "");
-  const maxReceiveBytes = Number(flags.integer("max-recv-bytes"));
+  const maxReceiveBytes = flags.sizeBytes("max-recv-bytes");
   return {
     ...readTimes(flags),
     loadBalancingPolicy: "pickFirst",
@@ -83,7 +83,7 @@ export function connectTo(
     options.tls !== undefined ||
     !flags.boolean("insecure-transport") ||
     flags.context?.endpoints.some((url) => url.startsWith("https:")) === true;
-  const urls = withContextPath(withScheme(endpoints, isTls), flags.context?.path);
+  const urls = withContextPath(listEndpoints(endpoints, isTls), flags.context?.path);
   return connect({ ...options, tls: reloadingTls(flags, "", options.tls), endpoints: urls });
 }
 
@@ -128,7 +128,7 @@ export async function connectToDestination(endpoint: string, flags: FlagValues, 
     ...readTimes(flags),
     // If the destination is restored, it loses writes that were already mirrored, so the mirror must stop.
     storeReplacedPolicy: "reject",
-    endpoints: withScheme([endpoint], isTls),
+    endpoints: listEndpoints([endpoint], isTls),
     ...(tls === undefined ? {} : { tls }),
     ...(credentials === undefined ? {} : { credentials }),
   }).catch((error: Error) => {
@@ -148,24 +148,11 @@ export function readTls(flags: FlagValues, side: Side): TlsOptions | undefined {
   }
   const isAnyTrusted = side === "" && flags.boolean("insecure-skip-tls-verify");
   if (ca === "" && cert === "" && !isAnyTrusted) return undefined;
-  const caPem = ca === "" ? undefined : readInputFile(ca);
-  const certPem = cert === "" ? undefined : readInputFile(cert);
   return {
-    ...(caPem === undefined ? {} : { ca: caPem }),
-    // If one file holds the certificate and the key, read it once: it may be replaced between two reads.
-    ...(certPem === undefined ? {} : { cert: certPem, key: key === cert ? certPem : readInputFile(key) }),
+    ...(ca === "" ? {} : { ca: readPemFile(ca, "certificate") }),
+    ...(cert === "" ? {} : readKeyPair(cert, key)),
     ...(isAnyTrusted ? { rejectUnauthorized: false } : {}),
   };
-}
-
-/** Reads a file that the command line names. @throws CommandError if the file is unreadable or too large. */
-export function readInputFile(path: string, maxBytes?: number): Buffer {
-  try {
-    return readLimitedFile(path, maxBytes);
-  } catch (error) {
-    if (error instanceof CommandError) throw error;
-    throw badArguments(`failed to read ${path}: ${(error as Error).message}`);
-  }
 }
 
 async function readCredentials(flags: FlagValues, io: Io, side: Side): Promise<Credentials | undefined> {
@@ -199,6 +186,3 @@ function debugLogger(bindings: object, io: Io): Logger {
 }
 
 const printable = (_: string, value: unknown): unknown => (typeof value === "bigint" ? value.toString() : value);
-
-export const withScheme = (endpoints: readonly string[], isTls: boolean): readonly string[] =>
-  endpoints.map((endpoint) => (endpoint.includes("://") || !isTls ? endpoint : `https://${endpoint}`));

@@ -1,6 +1,8 @@
 // Typed access to the flags of a client command. Precedence: command line, environment variable, default.
+
 import type { Context } from "../../../sdk/context.ts";
-import { parseDurationMs } from "../../lib/go-text.ts";
+import { variableText } from "../../../sdk/internal/value-syntax.ts";
+import { describeStrayLineEnd, parseDurationMs, parseSizeBytes, splitList } from "../../lib/user-input.ts";
 import { parseBoolean } from "../serve/flag-value.ts";
 import type { ClientFlag, ClientFlagType } from "./command-description.ts";
 import { CommandError, exitStatus } from "./command-error.ts";
@@ -14,7 +16,9 @@ function faultOf(type: ClientFlagType, value: string): string | undefined {
     case "boolean":
       return parseBoolean(value) === undefined ? `strconv.ParseBool: parsing "${value}": invalid syntax` : undefined;
     case "integer":
-      return integerFault(value);
+      return integerFault(value.trim());
+    case "size":
+      return parseSizeBytes(value) === undefined ? "expected a size such as 1048576, 500kB or 100MiB" : undefined;
     case "duration":
       return parseDurationMs(value) === undefined ? `time: invalid duration "${value}"` : undefined;
     case "string":
@@ -59,6 +63,9 @@ export class FlagValues {
   }
 
   #check(flag: ClientFlag, value: string, label: string): void {
+    const stray = flag.type === "string" ? describeStrayLineEnd(value) : undefined;
+    // The value may be a password.
+    if (stray !== undefined) throw new CommandError(`invalid argument for "${label}" flag: ${stray}`, exitStatus.error);
     const fault = faultOf(flag.type, value);
     if (fault !== undefined) {
       throw new CommandError(`invalid argument "${value}" for "${label}" flag: ${fault}`, exitStatus.error);
@@ -78,8 +85,8 @@ export class FlagValues {
   #found(name: string): readonly string[] | undefined {
     const given = this.#given.get(name);
     if (given !== undefined || !this.#globals.has(name)) return given;
-    const found = variablesOf(name).map((variable) => this.#environment[variable]);
-    const value = found.find((candidate) => candidate !== undefined && candidate !== "");
+    const found = variablesOf(name).map((variable) => variableText(this.#environment[variable]));
+    const value = found.find((candidate) => candidate !== undefined);
     return value === undefined ? undefined : [value];
   }
 
@@ -96,6 +103,10 @@ export class FlagValues {
     return BigInt(this.string(name));
   }
 
+  sizeBytes(name: string): number {
+    return parseSizeBytes(this.string(name))!;
+  }
+
   durationMs(name: string): number {
     return parseDurationMs(this.string(name))!;
   }
@@ -108,7 +119,7 @@ export class FlagValues {
   /** Returns the comma-separated values of all occurrences of the flag. */
   list(name: string): readonly string[] {
     const values = this.#found(name) ?? [this.#flags.get(name)!.default];
-    return values.flatMap((value) => value.split(",")).filter((value) => value !== "");
+    return values.flatMap(splitList);
   }
 }
 

@@ -33,7 +33,7 @@ export const globalFlags: readonly ClientFlag[] = [
   flag.string("discovery-srv-name", "Suffix of the SRV service name"),
   flag.boolean("insecure-discovery", "Also accept SRV records of plaintext endpoints", "true"),
   flag.integer("max-request-bytes", "Ignored (etcdctl compatibility); the server enforces the limit"),
-  flag.integer("max-recv-bytes", "Maximum response size in bytes; 0 for 256 MiB"),
+  flag.size("max-recv-bytes", "Maximum response size in bytes; 0 for 256 MiB"),
   flag.boolean("debug", "Write client debug logs to stderr"),
   flag.boolean("help", "Show help for a command", "false", "h"),
 ];

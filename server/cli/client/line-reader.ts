@@ -1,6 +1,9 @@
 // Reads a stream line by line. Unlike readline, it reads only on demand and distinguishes an unterminated last line
 // from a complete one. Bytes that are not UTF-8 are kept, as in arguments (`raw-text.ts`).
+
+import { getBOMEncoding } from "@exodus/bytes/encoding-lite.js";
 import { fromBytes } from "../../lib/lossless-utf8.ts";
+import { CommandError, exitStatus } from "./command-error.ts";
 import { inputTooLarge, maxInputBytes } from "./read-input.ts";
 
 export class LineReader {
@@ -10,6 +13,7 @@ export class LineReader {
   #startBytes = 0;
   #rest = Buffer.alloc(0);
   #isEnded = false;
+  #isFirstLine = true;
 
   constructor(stream: NodeJS.ReadableStream) {
     this.#chunks = stream[Symbol.asyncIterator]() as AsyncIterator<Buffer | string>;
@@ -18,16 +22,17 @@ export class LineReader {
   /**
    * Returns the next line without its terminator, or `undefined` at EOF. An unterminated last line is not returned.
    *
-   * @throws CommandError if the line exceeds the limit of an input.
+   * @throws CommandError if the line exceeds the limit of an input, or if the input is UTF-16.
    */
   async next(): Promise<string | undefined> {
     for (;;) {
       const at = this.#rest.indexOf("\n");
       if (at >= 0) {
-        const line = fromBytes(Buffer.concat([...this.#start, this.#rest.subarray(0, at)]));
+        const line = this.#decode(this.#rest.subarray(0, at));
+        this.#isFirstLine = false;
         [this.#start, this.#startBytes] = [[], 0];
         this.#rest = this.#rest.subarray(at + 1);
-        return line.endsWith("\r") ? line.slice(0, -1) : line;
+        return line;
       }
       if (this.#isEnded) return undefined;
       this.#start.push(this.#rest);
@@ -40,8 +45,18 @@ export class LineReader {
     }
   }
 
-  /** The input after the last line terminator. */
-  get unterminated(): string {
-    return fromBytes(Buffer.concat([...this.#start, this.#rest]));
+  /** Like {@link next}, but also returns an unterminated last line. Call it once. */
+  async nextOrRest(): Promise<string | undefined> {
+    return (await this.next()) ?? (this.#decode(this.#rest) || undefined);
+  }
+
+  /** Returns the current line, which ends with `end`. */
+  #decode(end: Buffer): string {
+    const bytes = Buffer.concat([...this.#start, end]);
+    const marked = this.#isFirstLine ? getBOMEncoding(bytes) : null;
+    if (marked?.startsWith("utf-16")) {
+      throw new CommandError("failed to read stdin: it is UTF-16; save it as UTF-8", exitStatus.invalidInput);
+    }
+    return fromBytes(marked === null ? bytes : bytes.subarray(3)).replace(/\r$/, "");
   }
 }

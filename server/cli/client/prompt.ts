@@ -11,13 +11,20 @@ export async function confirm(question: string, { input, errors }: Io): Promise<
   return /^y(es)?$/i.test(answer?.trim() ?? "");
 }
 
+/** Reads a password that ends at the first line break, or at the end of the input. */
+export async function readPasswordLine(input: NodeJS.ReadableStream): Promise<string> {
+  const line = await new LineReader(input).nextOrRest();
+  if (line === undefined) throw badArguments("failed to read password: unexpected end of standard input");
+  // A lone surrogate stands for a byte that is not UTF-8, which the request would replace.
+  if (/[\0\p{Surrogate}]/u.test(line)) throw badArguments("failed to read password: it is not UTF-8 text");
+  return line;
+}
+
 /** Reads from a terminal without echoing, or one line from a pipe. */
 export async function promptPassword(message: string, { input, errors }: Io): Promise<string> {
   if (input.isTTY !== true) {
     errors.write(`${message} `);
-    const line = await new LineReader(input).next();
-    if (line === undefined) throw badArguments("failed to read password: unexpected end of standard input");
-    return line;
+    return readPasswordLine(input);
   }
   const { default: password } = await import("@inquirer/password");
   // The prompt ends its output stream, and stderr must stay open.

@@ -78,22 +78,30 @@ export async function parseOperation(line: string): Promise<wire.RequestOp> {
 }
 
 // Splits an input line of `txn` or `watch -i` at whitespace. Double quotes support Go's escape sequences; single quotes
-// support none.
+// support none. As in etcdctl, only a quote at the start of a word is special, so `{"port":80}` stays as it is.
 
 export const invalid = (message: string): CommandError => new CommandError(message, exitStatus.invalidInput);
 
-/** Whether the line ends inside a double-quoted string, which then continues on the next line. */
-export function isOpen(line: string): boolean {
+/**
+ * Whether the line ends inside a double-quoted string, which then continues on the next line.
+ *
+ * @param isComparison In a comparison, a quote also opens a string in the middle of a word.
+ */
+export function isOpen(line: string, isComparison: boolean): boolean {
   if (!line.includes('"')) return false;
   let quote = "";
-  for (let at = 0; at < line.length; at++) {
+  for (let at = 0, isInWord = false; at < line.length; at++) {
     const letter = line[at]!;
     if (quote === '"' && letter === "\\") at += 1;
-    else if (letter === quote) quote = "";
-    else if (quote === "" && (letter === '"' || letter === "'")) quote = letter;
+    else if (quote !== "") quote = letter === quote ? "" : quote;
+    else if (letter === '"' || letter === "'") quote = isInWord ? "" : letter;
+    else isInWord = !isComparison && !separator.test(letter);
   }
   return quote === '"';
 }
+
+/** Go's `\s`, which excludes the spaces outside ASCII. */
+const separator = /[\t\n\f\r ]/;
 
 /** Far more than the arguments of any request. Parsing them takes long. */
 const maxWords = 1000;
@@ -101,32 +109,28 @@ const maxWords = 1000;
 /** @throws CommandError for an unclosed quote, an invalid escape sequence, or too many words. */
 export function splitWords(line: string): string[] {
   const words: string[] = [];
-  let word: string | undefined;
-  for (let at = 0; at < line.length;) {
-    const letter = line[at]!;
-    if (letter === '"') {
-      const { text, end } = readQuoted(line, at);
-      word = (word ?? "") + text;
-      at = end;
-    } else if (letter === "'") {
-      const end = line.indexOf("'", at + 1);
-      if (end < 0) throw invalid(`unclosed quote: ${line}`);
-      word = (word ?? "") + line.slice(at + 1, end);
-      at = end + 1;
-    } else if (/\s/.test(letter)) {
-      if (word !== undefined && words.push(word) > maxWords)
-        throw invalid(
-          `failed to parse a request: it exceeds the limit of ${maxWords} words; quote a value with spaces`,
-        );
-      word = undefined;
+  for (let at = 0; at < line.length; ) {
+    if (separator.test(line[at]!)) {
       at += 1;
-    } else {
-      const [run] = /^[^\s"']+/.exec(line.slice(at))!;
-      word = (word ?? "") + run;
-      at += run.length;
+      continue;
     }
+    const { text, end } = readWord(line, at);
+    if (words.push(text) > maxWords)
+      throw invalid(`failed to parse a request: it exceeds the limit of ${maxWords} words; quote a value with spaces`);
+    at = end;
   }
-  return word === undefined ? words : [...words, word];
+  return words;
+}
+
+function readWord(line: string, start: number): { readonly text: string; readonly end: number } {
+  if (line[start] === '"') return readQuoted(line, start);
+  if (line[start] === "'") {
+    const end = line.indexOf("'", start + 1);
+    if (end < 0) throw invalid(`unclosed quote: ${line}`);
+    return { text: line.slice(start + 1, end), end: end + 1 };
+  }
+  const [text = ""] = line.slice(start).split(separator, 1);
+  return { text, end: start + text.length };
 }
 
 const simpleEscapes: { readonly [letter: string]: string } = {

@@ -1,6 +1,5 @@
 // `gateway start`: runs the TCP gateway (server/tools/proxy/tcp).
 
-import { readFileSync } from "node:fs";
 import { connect } from "node:tls";
 import { systemClock } from "../../lib/system/system-clock.ts";
 import { descriptorsInUse, maxDescriptors } from "../../lib/system/system-descriptors.ts";
@@ -13,6 +12,7 @@ import { findEndpoints } from "../client/connect.ts";
 import type { CommandContext } from "../client/context.ts";
 import type { FlagValues } from "../client/flag-values.ts";
 import { parseHostPort } from "../client/host-port.ts";
+import { readPemFile } from "../client/read-input.ts";
 import { runService } from "../client/service.ts";
 
 const defaultPort = 2379;
@@ -82,7 +82,7 @@ async function findMembers(flags: FlagValues, timeoutMs: number) {
   const caFile = flags.string("trusted-ca-file");
   const domain = flags.string("discovery-srv");
   const isChecked = domain !== "" && caFile !== "";
-  const trusted = isChecked ? await keepTrusted(found, readFileSync(caFile), domain, timeoutMs) : found;
+  const trusted = isChecked ? await keepTrusted(found, readPemFile(caFile, "certificate"), domain, timeoutMs) : found;
   if (trusted.length === 0) {
     throw new CommandError(
       `no endpoint of ${domain} has a certificate signed by a CA in ${caFile}`,

@@ -2,6 +2,7 @@
 
 import { X509Certificate } from "node:crypto";
 import { mkdirSync } from "node:fs";
+import { listEndpoints } from "../../../sdk/connection/address.ts";
 import { type ClientOptions, connect, type TlsOptions } from "../../../sdk/index.ts";
 import { readTls as loadTls, type TlsSource } from "../../../sdk/internal.ts";
 import type { Logger } from "../../lib/logger.ts";
@@ -14,7 +15,7 @@ import { allowedHostsFlag, corsFlag, readAllowedSites } from "../client/allowed-
 import type { Command } from "../client/command.ts";
 import { flag } from "../client/command-description.ts";
 import { badArguments, CommandError } from "../client/command-error.ts";
-import { findEndpoints, readTls, reloadingTls, withScheme } from "../client/connect.ts";
+import { findEndpoints, readTls, reloadingTls } from "../client/connect.ts";
 import type { CommandContext } from "../client/context.ts";
 import type { FlagValues } from "../client/flag-values.ts";
 import { parseHostPort } from "../client/host-port.ts";
@@ -51,8 +52,8 @@ const grpcProxyFlags = [
   ),
   flag.duration("dial-keepalive-time", "Idle time before a keepalive probe to a member; 0 for 1.25s"),
   flag.duration("dial-keepalive-timeout", "Timeout for the response to a keepalive probe", "1.25s"),
-  flag.integer("max-send-bytes", "Maximum request size in bytes", "1572864"),
-  flag.integer("max-recv-bytes", "Maximum response size in bytes", "2147483647"),
+  flag.size("max-send-bytes", "Maximum request size in bytes", "1572864"),
+  flag.size("max-recv-bytes", "Maximum response size in bytes", "2147483647"),
   flag.string("cert-file", "Server certificate file for client connections"),
   flag.string("key-file", "Private key file for --cert-file"),
   flag.string("trusted-ca-file", "CA bundle for verifying client certificates"),
@@ -113,7 +114,7 @@ async function run(context: CommandContext): Promise<void> {
       const client = await connect({
         ...clientOptionsOf(flags),
         tls: memberTls,
-        endpoints: withScheme(endpoints, memberTls !== undefined),
+        endpoints: listEndpoints(endpoints, memberTls !== undefined),
         // A pipeline sends calls in order, so one client's backlog would delay the proxy's other clients.
         pipeline: false,
         followMembership: false,
@@ -138,7 +139,7 @@ async function run(context: CommandContext): Promise<void> {
         namespace: toBytes(flags.string("namespace")),
         isOrdered: flags.boolean("experimental-serializable-ordering"),
         limits: {
-          maxReceiveMessageBytes: Number(flags.integer("max-send-bytes")) + overheadBytes,
+          maxReceiveMessageBytes: flags.sizeBytes("max-send-bytes") + overheadBytes,
           maxStreams: Math.max(1, Math.min(maxStreamsPerConnection, Number(flags.integer("max-concurrent-streams")))),
         },
         keepalive: {
@@ -196,7 +197,7 @@ function clientOptionsOf(flags: FlagValues): Omit<ClientOptions, "endpoints"> {
   const probeAfter = flags.durationMs("dial-keepalive-time") || probeAfterMsDefault;
   return {
     liveness: { probeAfter, deadAfter: probeAfter + flags.durationMs("dial-keepalive-timeout") },
-    maxReceiveBytes: Number(flags.integer("max-recv-bytes")),
+    maxReceiveBytes: flags.sizeBytes("max-recv-bytes"),
     // The proxy may start before the cluster.
     lazy: true,
   };

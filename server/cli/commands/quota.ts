@@ -12,7 +12,7 @@ import type { CommandContext } from "../client/context.ts";
 import { callExtension } from "../client/extension-call.ts";
 import { prefixText, quotaMethods } from "../client/quota-calls.ts";
 import { toBytes } from "../client/raw-text.ts";
-import { readLimitedFile, readStdin } from "../client/read-input.ts";
+import { readText } from "../client/read-input.ts";
 import { lines, print, table } from "../printers/report.ts";
 
 /** The JSON forms, as listed and exported. A limit of 0 means none. */
@@ -100,16 +100,8 @@ function rateLimitTable(limits: readonly UserLimits[]): string {
   return rows.length === 0 ? "No rate limits.\n" : table(["User", "Requests/s", "Written/s"], rows);
 }
 
-/** Reads a size flag such as `1048576`, `500kB` or `1.5GiB`. Returns undefined if it is omitted. */
-function sizeFlag({ flags }: CommandContext, name: string): number | undefined {
-  if (!flags.isSet(name)) return undefined;
-  const value = flags.string(name);
-  const [, amount, unit = "", binary] = /^(\d+(?:\.\d+)?) ?(?:([kmgt])(i)?)?b?$/i.exec(value) ?? [];
-  const power = unit === "" ? 0 : "kmgt".indexOf(unit.toLowerCase()) + 1;
-  const bytes = Math.ceil(Number(amount) * (binary === undefined ? 1000 : 1024) ** power);
-  if (Number.isSafeInteger(bytes)) return bytes;
-  throw badArguments(`invalid --${name} ${JSON.stringify(value)}: expected a size such as 1048576, 500kB or 100MiB`);
-}
+const sizeFlag = ({ flags }: CommandContext, name: string): number | undefined =>
+  flags.isSet(name) ? flags.sizeBytes(name) : undefined;
 
 function countFlag({ flags }: CommandContext, name: string): number | undefined {
   if (!flags.isSet(name)) return undefined;
@@ -140,12 +132,12 @@ async function checkUserExists(context: CommandContext, user: string): Promise<v
 }
 
 /** Validates the whole file, so that an invalid one changes nothing. */
-function parseExport(bytes: Uint8Array): { readonly quotas: QuotaLimits[]; readonly rateLimits: UserLimits[] } {
+function parseExport(text: string): { readonly quotas: QuotaLimits[]; readonly rateLimits: UserLimits[] } {
   const invalid = (cause: string): CommandError =>
     new CommandError(`failed to import: ${cause}; expected the output of \`quota export\``, exitStatus.invalidInput);
   let parsed: { readonly [section: string]: unknown } | null;
   try {
-    parsed = parseLimitedJson(new TextDecoder("utf-8", { fatal: true }).decode(bytes)) as typeof parsed;
+    parsed = parseLimitedJson(text) as typeof parsed;
   } catch (error) {
     throw invalid((error as Error).message);
   }
@@ -184,7 +176,7 @@ export const commands: readonly Command[] = [
       "A limit that you omit stays as it is. Waits until the existing keys are counted, from when on the quota " +
       "is enforced. Writes that do not increase the usage always pass.",
     flags: [
-      flag.string("max-bytes", "Maximum total size of keys and current values, such as 100MiB; 0 for no limit"),
+      flag.size("max-bytes", "Maximum total size of keys and current values, such as 100MiB; 0 for no limit"),
       flag.integer("max-keys", "Maximum number of keys; 0 for no limit"),
     ],
     async run(context) {
@@ -247,12 +239,7 @@ export const commands: readonly Command[] = [
     async run(context) {
       context.expectAtMost(1, "quota import takes one file");
       const [file = "-"] = context.args;
-      const read = async (): Promise<Buffer> => (file === "-" ? readStdin(context.io.input) : readLimitedFile(file));
-      const bytes = await read().catch((error: Error) => {
-        if (error instanceof CommandError) throw error;
-        throw new CommandError(`failed to read ${file}: ${error.message}`, exitStatus.io);
-      });
-      const { quotas, rateLimits } = parseExport(bytes);
+      const { quotas, rateLimits } = parseExport(await readText(context.io.input, file));
       await checkQuotasFit(context, quotas);
       for (const quota of quotas) await setQuota(context, quota);
       for (const limits of rateLimits) await setRateLimit(context, limits);
@@ -271,10 +258,7 @@ export const commands: readonly Command[] = [
       "never limited. A limit that you omit stays as it is. Requires auth to be enabled.",
     flags: [
       flag.integer("requests-per-second", "Maximum requests per second and member; 0 for no limit"),
-      flag.string(
-        "write-bytes-per-second",
-        "Maximum bytes written per second and member, such as 1MiB; 0 for no limit",
-      ),
+      flag.size("write-bytes-per-second", "Maximum bytes written per second and member, such as 1MiB; 0 for no limit"),
       defaultFlag,
     ],
     async run(context) {

@@ -74,7 +74,7 @@ export const commands: readonly Command[] = [
       flag.string("key-file", "Private key file for --cert-file"),
       flag.string("domain", "DNS domain of services, as in web.service.DOMAIN", "quorate"),
       flag.duration("dns-ttl", "TTL of DNS records", "5s"),
-      flag.integer(
+      flag.size(
         "max-udp-payload-bytes",
         "Maximum size of a DNS response over UDP; for HAProxy, set it to accepted_payload_size",
         "1232",
@@ -292,7 +292,7 @@ function readDns(flags: FlagValues): DnsOptions | undefined {
   if (!isDomainName(domain)) {
     throw badArguments(`invalid --domain: expected a domain name such as quorate, got "${domain}"`);
   }
-  const maxUdpPayloadBytes = Number(flags.integer("max-udp-payload-bytes"));
+  const maxUdpPayloadBytes = flags.sizeBytes("max-udp-payload-bytes");
   if (!isUdpPayloadSize(maxUdpPayloadBytes)) {
     throw badArguments(`invalid --max-udp-payload-bytes: expected 512 to 65507, got ${maxUdpPayloadBytes}`);
   }

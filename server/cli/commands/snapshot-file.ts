@@ -16,9 +16,9 @@ import { recoveryKeyIdOf } from "../../pki/recovery.ts";
 import type { Command } from "../client/command.ts";
 import { flag } from "../client/command-description.ts";
 import { badArguments, CommandError } from "../client/command-error.ts";
-import { readInputFile } from "../client/connect.ts";
 import type { CommandContext } from "../client/context.ts";
 import { checkWritable } from "../client/output-file.ts";
+import { readTextFile } from "../client/read-input.ts";
 import { onStop } from "../client/until-signal.ts";
 import { defaultDataDir, defaultPkiDir } from "../install/unit.ts";
 import { programName } from "../program-name.ts";
@@ -139,7 +139,7 @@ function recoveryOf(context: CommandContext, dataDir: string): RestoreOptions["r
   const [isInline, isFile] = [flags.isSet("recovery-key"), flags.isSet("recovery-key-file")];
   if (isInline && isFile) throw badArguments("--recovery-key and --recovery-key-file are mutually exclusive");
   if (!isInline && !isFile) return undefined;
-  const key = isInline ? flags.string("recovery-key") : readInputFile(flags.string("recovery-key-file")).toString();
+  const key = isInline ? flags.string("recovery-key") : readTextFile(flags.string("recovery-key-file"));
   const pkiDir = memberPkiDirOf(context, dataDir);
   if (isInside(dataDir, pkiDir)) throw badArguments("--pki-dir must be outside the data directory");
   // The CAs are restored before the data.

@@ -41,7 +41,7 @@ async function run(context: CommandContext): Promise<void> {
     if (isInteractive) await context.out.write(`${text}\n`);
   };
   await prompt("compares:");
-  const compare = await sections.read(async (line) => parseCompare(line));
+  const compare = await sections.read(async (line) => parseCompare(line), true);
   await prompt("success requests (get, put, del):");
   const success = await sections.read(parseOperation);
   await prompt("failure requests (get, put, del):");
@@ -64,10 +64,10 @@ class SectionReader {
   }
 
   /** A person learns of a mistake at once. Otherwise parsing, which is slow, waits until the section is known to fit. */
-  async read<Item>(parse: (text: string) => Promise<Item>): Promise<Item[]> {
+  async read<Item>(parse: (text: string) => Promise<Item>, isComparison = false): Promise<Item[]> {
     const [texts, items]: [string[], Item[]] = [[], []];
-    let text = await this.#readItem();
-    for (; text !== undefined && text !== ""; text = await this.#readItem()) {
+    let text = await this.#readItem(isComparison);
+    for (; text !== undefined && text !== ""; text = await this.#readItem(isComparison)) {
       if (this.#isInteractive) items.push(await parse(text));
       else texts.push(text);
     }
@@ -77,7 +77,7 @@ class SectionReader {
   }
 
   /** Returns a line, with those that continue a quoted string, or `undefined` at EOF. */
-  async #readItem(): Promise<string | undefined> {
+  async #readItem(isComparison: boolean): Promise<string | undefined> {
     const parts: string[] = [];
     for (;;) {
       const line = await this.#lines.next();
@@ -91,7 +91,7 @@ class SectionReader {
         );
       }
       parts.push(line);
-      if (!isOpen(parts.length > 1 ? `"${line}` : line)) return parts.join("\n").trim();
+      if (!isOpen(parts.length > 1 ? `"${line}` : line, isComparison)) return parts.join("\n").trim();
     }
   }
 }

@@ -5,8 +5,7 @@ import type { Command } from "../client/command.ts";
 import { flag } from "../client/command-description.ts";
 import { badArguments } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";
-import { LineReader } from "../client/line-reader.ts";
-import { promptPassword } from "../client/prompt.ts";
+import { promptPassword, readPasswordLine } from "../client/prompt.ts";
 
 const onlyName = (context: CommandContext, command: string): string =>
   context.onlyArgument(`user ${command} command requires user name as its argument`);
@@ -52,6 +51,8 @@ const add: Command = {
       else password = await newPassword(context, given);
     }
     if (name === "") throw badArguments("empty user name is not allowed");
+    if (password === "" && !noPassword)
+      throw badArguments("empty password; to add a user without one, pass --no-password");
     const request = { name, password, options: { noPassword }, hashedPassword: "" };
     await context.callAndConfirm(rpcMethods.auth.userAdd, request, `User ${name} created\n`);
     for (const role of roles) await grant(context, name, role);
@@ -73,13 +74,11 @@ const passwd: Command = {
 
 /** Prompts for a new password, twice on a terminal. With --interactive=false, reads one line from stdin. */
 async function newPassword(context: CommandContext, name: string): Promise<string> {
-  if (!context.flags.boolean("interactive")) {
-    const lines = new LineReader(context.io.input);
-    return (await lines.next()) ?? lines.unterminated;
-  }
-  const password = await promptPassword(`Password of ${name}:`, context.io);
+  const isInteractive = context.flags.boolean("interactive");
+  const { io } = context;
+  const password = await (isInteractive ? promptPassword(`Password of ${name}:`, io) : readPasswordLine(io.input));
   if (password === "") throw badArguments("empty password");
-  if (context.io.input.isTTY !== true) return password;
+  if (!isInteractive || io.input.isTTY !== true) return password;
   const again = await promptPassword(`Type password of ${name} again for confirmation:`, context.io);
   if (again !== password) throw badArguments("given passwords are different");
   return password;

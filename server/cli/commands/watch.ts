@@ -4,6 +4,7 @@
 import { constants } from "node:os";
 import { WatchResponse } from "../../../proto/gen/etcdserverpb/rpc.ts";
 import { bytesCodec, type KeyOrRange, QuorateError, type Watch, type WatchEvent } from "../../../sdk/index.ts";
+import { variableText } from "../../../sdk/internal/value-syntax.ts";
 import type { wireKv } from "../../../sdk/internal.ts";
 import { goQuote } from "../../lib/go-text.ts";
 import type { Command } from "../client/command.ts";
@@ -111,7 +112,8 @@ function readWatch(
 ): WatchCommand {
   const typed = args.slice(0, dashAt ?? args.length);
   const exec = dashAt === undefined ? [] : args.slice(dashAt);
-  const variable = (name: string): string => environment[`QUORATECTL_${name}`] ?? environment[`ETCDCTL_${name}`] ?? "";
+  const variable = (name: string): string =>
+    variableText(environment[`QUORATECTL_${name}`] ?? environment[`ETCDCTL_${name}`]) ?? "";
   const key = variable("WATCH_KEY");
   const end = variable("WATCH_RANGE_END");
   if (key !== "" && typed.length > 0) throw badArguments("bad number of arguments (found conflicting environment key)");

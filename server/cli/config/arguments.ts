@@ -1,12 +1,13 @@
 // Arguments, flags and errors that the `config` commands share.
+
 import { ConfigError } from "../../../recipes/index.ts";
 import { encryptionKeysVariable, splitKeys } from "../../../recipes/internal.ts";
 import { AuthError, InvalidArgumentError, QuorateError } from "../../../sdk/index.ts";
 import type { Command } from "../client/command.ts";
 import { flag } from "../client/command-description.ts";
 import { badArguments, CommandError, exitStatus } from "../client/command-error.ts";
-import { readInputFile } from "../client/connect.ts";
 import type { CommandContext } from "../client/context.ts";
+import { readTextFile } from "../client/read-input.ts";
 import { escapeControls } from "../printers/report.ts";
 
 /** There is no flag for the keys themselves, because other users can read a command line. */
@@ -21,7 +22,7 @@ export function readKeys({ flags, io }: CommandContext, flagName = "encryption-k
     throw badArguments(`unknown variable QUORATE_CONFIG_KEYS: set ${encryptionKeysVariable} instead`);
   }
   const path = flags.string(flagName);
-  const text = path === "" ? (io.environment[encryptionKeysVariable] ?? "") : readInputFile(path).toString();
+  const text = path === "" ? (io.environment[encryptionKeysVariable] ?? "") : readTextFile(path);
   const keys = splitKeys(text);
   if (keys.length === 0 && path !== "") throw badArguments(`invalid --${flagName}: ${path} is empty`);
   return keys;

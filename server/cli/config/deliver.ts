@@ -1,4 +1,5 @@
 // `config render|exec`: delivers a configuration to a program that does not use the SDK, as a file or as variables.
+
 import { existsSync } from "node:fs";
 import { isDeepStrictEqual } from "node:util";
 import {
@@ -10,13 +11,13 @@ import {
   type HealthCheck,
   releaseSource,
 } from "../../../recipes/index.ts";
-import { alwaysRequired, decodeText, loadConfigWithBackoff, withoutSurvivor } from "../../../recipes/internal.ts";
+import { alwaysRequired, loadConfigWithBackoff, withoutSurvivor } from "../../../recipes/internal.ts";
 import type { Client, Logger, StandardSchema } from "../../../sdk/index.ts";
 import type { Command } from "../client/command.ts";
 import { flag } from "../client/command-description.ts";
 import { badArguments, CommandError, exitStatus, SilentExit } from "../client/command-error.ts";
-import { readInputFile } from "../client/connect.ts";
 import type { CommandContext } from "../client/context.ts";
+import { readTextFile } from "../client/read-input.ts";
 import { aborted, onStop } from "../client/until-signal.ts";
 import { escapeControls } from "../printers/report.ts";
 import { passEnvFlag, programEnvironment, rejectProgramFlags, stopTimeoutFlag } from "../process/environment.ts";
@@ -151,13 +152,7 @@ const render = configCommand({
     if (!flags.isSet("reload-command") && !flags.isSet("check-command")) {
       rejectProgramFlags(context, "--reload-command or --check-command");
     }
-    const templateText = decodeText(readInputFile(templatePath));
-    if (templateText === undefined) {
-      throw new CommandError(
-        `failed to parse ${templatePath}: it is not UTF-8 text; convert it with iconv`,
-        exitStatus.invalidInput,
-      );
-    }
+    const templateText = readTextFile(templatePath);
     const template = orInvalid(`parse ${templatePath}`, () => parseTemplate(templateText));
     const file = {
       path,

@@ -1,7 +1,7 @@
 // `config list|get|diff|history|status`: the commands that only read releases.
 
-import { stringify } from "yaml";
 import { masked, valueAt } from "../../../recipes/config/config-tree.ts";
+import { formatYaml } from "../../../recipes/config/yaml.ts";
 import {
   type ConfigIssue,
   ConfigReleases,
@@ -9,21 +9,13 @@ import {
   listConfigs,
   type ReleaseDiff,
 } from "../../../recipes/index.ts";
-import {
-  decodeText,
-  findQuotedPath,
-  maxYamlBytes,
-  parseConfigDocument,
-  pathText,
-  requirePath,
-} from "../../../recipes/internal.ts";
+import { findQuotedPath, maxYamlBytes, parseConfigDocument, pathText, requirePath } from "../../../recipes/internal.ts";
 import { shellQuotePositional } from "../../lib/shell-quote.ts";
 import type { Command } from "../client/command.ts";
 import { flag } from "../client/command-description.ts";
 import { badArguments, CommandError, exitStatus } from "../client/command-error.ts";
-import { readInputFile } from "../client/connect.ts";
 import type { CommandContext } from "../client/context.ts";
-import { readStdin } from "../client/read-input.ts";
+import { readText } from "../client/read-input.ts";
 import { escapeControls, print, table } from "../printers/report.ts";
 import { configCommand, keysFlag, readCount, readKeys, readPaths, toCommandError } from "./arguments.ts";
 import { diffText, historyText, statusText, suggestCommand, timeText } from "./output.ts";
@@ -55,11 +47,9 @@ const malformed = (path: string, cause: string): CommandError =>
     exitStatus.invalidInput,
   );
 
-/** Returns the exact text of a file, or of stdin if `path` is `-`. The limit is far above that of a release. */
+/** Returns the text of a file, or of stdin if `path` is `-`. The limit is far above that of a release. */
 export async function readInput({ io }: CommandContext, path: string): Promise<string> {
-  const text = decodeText(path === "-" ? await readStdin(io.input, maxYamlBytes) : readInputFile(path, maxYamlBytes));
-  if (text === undefined)
-    throw malformed(path, "it is not UTF-8 text; convert text with iconv, or encode binary data with base64");
+  const text = await readText(io.input, path, maxYamlBytes);
   // An empty input usually means that the command before the pipe failed.
   if (text.trim() === "") throw malformed(path, "it is empty");
   return text;
@@ -149,7 +139,7 @@ const get = configCommand({
       return context.out.write(value);
     }
     const heading = text === undefined ? `# version ${release.version}\n` : "";
-    await print(context, value, () => (typeof value === "string" ? `${value}\n` : heading + stringify(value)));
+    await print(context, value, () => (typeof value === "string" ? `${value}\n` : heading + formatYaml(value)));
   },
 });
 

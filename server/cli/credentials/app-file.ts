@@ -1,8 +1,10 @@
 // The context file that `app create` and `app reissue` write for an application.
+
 import { randomBytes, X509Certificate } from "node:crypto";
 import { existsSync } from "node:fs";
 import { resolve } from "node:path";
 import type { CertificateInfo } from "../../../proto/gen/quoratepb/certificate.ts";
+import { listEndpoints } from "../../../sdk/connection/address.ts";
 import { type Context, type ContextFile, endpointsIn, readContext } from "../../../sdk/context.ts";
 import type { Client } from "../../../sdk/index.ts";
 import { firstIssuedMsOf } from "../../../sdk/internal/renewable-certificate.ts";
@@ -15,7 +17,7 @@ import { certificateList } from "../../tools/diagnostics/credentials.ts";
 import { certificateNames } from "../../transport/tls/certificate.ts";
 import { flag } from "../client/command-description.ts";
 import { badArguments, CommandError, exitStatus } from "../client/command-error.ts";
-import { readTls, withScheme } from "../client/connect.ts";
+import { readTls } from "../client/connect.ts";
 import type { CommandContext } from "../client/context.ts";
 import { checkWritable } from "../client/output-file.ts";
 import { checkCertificateRequest, issueCertificate, minRenewableTtlMs } from "./certificates.ts";
@@ -96,7 +98,7 @@ async function credentialsOf(context: CommandContext, client: Client, request: F
   const { user, path, hasUser } = request;
   const own = await loadTls(readTls(flags, ""));
   const isTls = own !== undefined || !flags.boolean("insecure-transport");
-  const endpoints = withScheme(await context.endpoints(), isTls);
+  const endpoints = listEndpoints(await context.endpoints(), isTls);
   const setting = flags.string("service-prefix");
   const servicePrefix = setting === defaultServicePrefix ? undefined : setting;
   const common = {

@@ -1,11 +1,12 @@
 // The certificate of a command that serves TLS: --cert-file and --key-file.
+
 import { X509Certificate } from "node:crypto";
 import { statSync } from "node:fs";
 import { createSecureContext } from "node:tls";
 import type { KeyPair, KeyPairSource } from "../../lib/system/system-https.ts";
 import { badArguments } from "../client/command-error.ts";
-import { readInputFile } from "../client/connect.ts";
 import type { CommandContext } from "../client/context.ts";
+import { readKeyPair } from "../client/read-input.ts";
 
 /** The extended key usage of a TLS server (RFC 5280, section 4.2.1.12). */
 const serverAuth = "1.3.6.1.5.5.7.3.1";
@@ -19,12 +20,12 @@ export function readListenerTls(context: Pick<CommandContext, "flags" | "warn">)
   if ((certFile === "") !== (keyFile === "")) throw badArguments("--cert-file and --key-file must be set together");
   if (certFile === "") return undefined;
   const read = (): KeyPair => {
-    const cert = readInputFile(certFile);
-    const pair = { cert, key: keyFile === certFile ? cert : readInputFile(keyFile) };
+    const pair = readKeyPair(certFile, keyFile);
     try {
       createSecureContext(pair);
       // Otherwise only the clients would report this mistake.
-      if (new X509Certificate(cert).keyUsage?.includes(serverAuth) === false) throw new Error("it is not for servers");
+      if (new X509Certificate(pair.cert).keyUsage?.includes(serverAuth) === false)
+        throw new Error("it is not for servers");
     } catch (error) {
       throw badArguments(`failed to load the certificate ${certFile}: ${(error as Error).message}`);
     }

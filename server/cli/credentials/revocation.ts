@@ -5,10 +5,9 @@ import { method } from "../../../sdk/call/methods.ts";
 import type { ContextFile } from "../../../sdk/context.ts";
 import { flag } from "../client/command-description.ts";
 import { badArguments } from "../client/command-error.ts";
-import { readInputFile } from "../client/connect.ts";
 import type { CommandContext } from "../client/context.ts";
 import { callExtension } from "../client/extension-call.ts";
-import { readStdin } from "../client/read-input.ts";
+import { readText } from "../client/read-input.ts";
 import { lines, print, timeOf } from "../printers/report.ts";
 
 const certificateRevoke = method(CertificatesDefinition, CertificatesDefinition.methods.certificateRevoke, "write");
@@ -22,7 +21,7 @@ export const revocationFlags = [
 
 /** Returns the certificate in a context file or a PEM file, without its key. The path `-` stands for stdin. */
 export async function readCertificateFile({ io }: CommandContext, path: string): Promise<string> {
-  const contents = (path === "-" ? await readStdin(io.input) : readInputFile(path)).toString();
+  const contents = await readText(io.input, path);
   try {
     const pem = contents.trimStart().startsWith("{") ? (JSON.parse(contents) as ContextFile).tls?.cert : contents;
     return new X509Certificate(pem ?? "").toString();

@@ -41,7 +41,7 @@ export async function planInstall(
 ): Promise<Plan> {
   const resolved = await resolveConfig(args, { ...environment, ...defaults }, command === "init");
   if (resolved.kind === "problems")
-    throw badArguments(formatProblems(resolved.problems).replace(/^quorate: |\n$/g, ""));
+    throw badArguments(formatProblems(resolved.problems, resolved.warnings).replace(/^quorate: |\n$/g, ""));
   if (resolved.kind !== "config") throw badArguments(`install does not accept --${resolved.kind}`);
   const { config } = resolved;
   const { member } = config;

@@ -1,10 +1,22 @@
 // Parses etcd's YAML configuration file. Keys are the flag names, except that TLS, discovery and socket options are
-// nested, and durations may be integers in nanoseconds. Unknown keys are only warnings, because etcd's sample file
-// contains some.
-import { CST, isMap, isScalar, isSeq, Lexer, type Node, Parser, parseDocument, type YAMLMap } from "yaml";
-import { describeYamlExcess } from "../../../recipes/config/yaml-limits.ts";
-import { readLimitedFile } from "../client/read-input.ts";
+// nested. Unknown keys are only warnings, because etcd's sample file contains some.
+//
+// etcd reads the file as YAML 1.1, converts it to JSON, and matches the keys regardless of case. Whatever that accepts
+// means the same here.
+import {
+  type Document,
+  isAlias,
+  isMap,
+  isScalar,
+  isSeq,
+  parseYaml,
+  type Scalar,
+  type YAMLMap,
+} from "../../../recipes/config/yaml.ts";
+import { readTextFile } from "../client/read-input.ts";
 import { nearestName } from "../nearest-name.ts";
+import type { Flag } from "./flag.ts";
+import { parseInteger } from "./flag-value.ts";
 import { flagsByName } from "./flags-table.ts";
 import type { Problem, Setting, Settings } from "./setting.ts";
 
@@ -44,15 +56,19 @@ const notInFile = new Set([
   "raft-write-timeout",
 ]);
 
+/** The durations that etcd reads as a number of nanoseconds. For any other, a number without a unit is a mistake. */
+const nanosecondKeys =
+  /^(experimental-)?(backend-batch-interval|compaction-sleep-interval|(compact-hash|corrupt|downgrade)-check-time|grpc-keepalive-.*|warning-.*-duration|watch-progress-notify-interval)$|^discovery-config\./;
+
 /** Many times the size of a file that sets and explains every flag. */
 const maxFileBytes = 256 * 1024;
 
 export function readConfigFile(path: string, label: string): Settings {
   let text: string;
   try {
-    text = new TextDecoder("utf-8", { fatal: true }).decode(readLimitedFile(path, maxFileBytes));
+    text = readTextFile(path, maxFileBytes);
   } catch (error) {
-    const found = `${path}: ${(error as Error).message}`;
+    const found = (error as Error).message;
     const problem = { label, found, expected: "a readable YAML file", suggestion: `${label}=FILE` };
     return { settings: [], problems: [problem], warnings: [] };
   }
@@ -63,33 +79,28 @@ export function parseConfig(text: string, path: string): Settings {
   const settings: Setting[] = [];
   const problems: Problem[] = [];
   const warnings: string[] = [];
-  const excess = describeYamlExcess({ CST, Lexer, Parser }, text);
-  if (excess !== undefined) {
-    problems.push({ label: path, found: excess, expected: "YAML within the limits", suggestion: "name: default" });
-    return { settings, problems, warnings };
-  }
-  const document = parseDocument(text);
-  for (const { message } of document.errors) {
-    problems.push({ label: path, found: message.split("\n")[0] ?? "", expected: "YAML", suggestion: "name: default" });
-  }
-  const root = document.contents;
-  if (problems.length > 0 || root === null) return { settings, problems, warnings };
-  if (!isMap(root)) {
-    problems.push({
-      label: path,
-      found: "a scalar or a sequence",
-      expected: "a YAML mapping",
-      suggestion: "name: default",
-    });
-    return { settings, problems, warnings };
-  }
+  const refuse = (found: string, expected: string): Settings => ({
+    settings: [],
+    problems: [{ label: path, found, expected, suggestion: "name: default" }],
+    warnings,
+  });
+  const parsed = parseYaml(text, {
+    tolerated: ["DUPLICATE_KEY", "MULTIPLE_DOCS", "TAG_RESOLVE_FAILED", "NON_STRING_KEY"],
+  });
+  if ("problem" in parsed) return refuse(parsed.problem, parsed.isExcess ? "YAML within the limits" : "YAML");
+  const { document } = parsed;
+  if (document.errors.some(({ code }) => code === "MULTIPLE_DOCS"))
+    warnings.push(`ignoring all but the first document in ${path}`);
+  if (isUnset(document.contents)) return { settings, problems, warnings };
+  if (!isMap(document.contents)) return refuse("a scalar or a sequence", "a YAML mapping");
+  const resolve = resolverOf(document);
   const visit = (map: YAMLMap, above: string): void => {
-    for (const pair of map.items) {
-      const key = String(isScalar(pair.key) ? pair.key.value : pair.key);
+    for (const [key, value] of foldCase(entriesOf(map, resolve))) {
       const at = above + key;
       const label = `${at} in ${path}`;
-      const value = pair.value as Node | null;
-      if (value === null || (isScalar(value) && (value.value === null || value.value === ""))) continue;
+      if (key === mergeKey)
+        problems.push({ label, found: "another value", expected: "mappings", suggestion: "<<: *name" });
+      if (key === mergeKey || isUnset(value)) continue;
       if (mapNames.has(at) && isMap(value)) {
         visit(value, `${at}.`);
         continue;
@@ -102,30 +113,65 @@ export function parseConfig(text: string, path: string): Settings {
         );
         continue;
       }
-      const found = textOf(value, flag.type === "duration");
-      if (found !== undefined) settings.push({ flag, text: found, source: "file", label, fileKey: key });
-      else
-        problems.push({
-          label,
-          found: "a nested structure",
-          expected: "a scalar or a list of scalars",
-          suggestion: `${key}: ...`,
-        });
+      const items = isSeq(value) ? value.items.map(resolve) : [value];
+      if (items.every(isScalar)) {
+        const found = items.map((item) => textOf(item, flag, nanosecondKeys.test(at))).join();
+        settings.push({ flag, text: found, source: "file", label, fileKey: key });
+      } else {
+        const expected = "a scalar or a list of scalars";
+        problems.push({ label, found: "a nested structure", expected, suggestion: `${key}: ...` });
+      }
     }
   };
-  visit(root, "");
+  visit(document.contents, "");
   return { settings, problems, warnings };
 }
 
-/** Returns a value's source text in command-line form, so that YAML does not convert `1e3` or `007` to a number. */
-function textOf(value: Node, isDuration: boolean): string | undefined {
-  if (isSeq(value)) {
-    const parts = value.items.map((item) => (isScalar(item) ? (item.source ?? String(item.value)) : undefined));
-    return parts.includes(undefined) ? undefined : parts.join(",");
+const isUnset = (node: unknown): boolean => node === null || (isScalar(node) && (node.value ?? "") === "");
+
+type Resolve = (node: unknown) => unknown;
+
+/** Returns a function that replaces an alias by its anchor's node. Each lookup walks the document, so it is kept. */
+function resolverOf(document: Document): Resolve {
+  const targets = new Map<unknown, unknown>();
+  return (node) => {
+    if (!isAlias(node)) return node;
+    if (!targets.has(node)) targets.set(node, node.resolve(document));
+    return targets.get(node);
+  };
+}
+
+const mergeKey = "<<";
+
+/** As in etcd, a later entry replaces an earlier one, even if it comes from a merge. In one merge, the first mapping wins. */
+function entriesOf(map: YAMLMap, resolve: Resolve): ReadonlyMap<string, unknown> {
+  const entries = new Map<string, unknown>();
+  for (const pair of map.items) {
+    const [keyNode, value] = [resolve(pair.key), resolve(pair.value)];
+    const key = String(isScalar(keyNode) ? keyNode.source : keyNode);
+    const merged = isSeq(value) ? value.items.map(resolve) : [value];
+    if (key !== mergeKey || !merged.every(isMap)) entries.set(key, value);
+    else for (const other of merged.toReversed()) for (const entry of entriesOf(other, resolve)) entries.set(...entry);
   }
-  if (!isScalar(value)) return undefined;
-  const text = value.source ?? String(value.value);
-  return isDuration && typeof value.value === "number" ? `${text}ns` : text;
+  return entries;
+}
+
+/** Converts the keys to lower case. Of two that then collide, etcd takes the one that was in lower case. */
+const foldCase = (entries: ReadonlyMap<string, unknown>): readonly (readonly [string, unknown])[] =>
+  [...entries]
+    .filter(([key]) => key === key.toLowerCase() || !entries.has(key.toLowerCase()))
+    .map(([key, value]) => [key.toLowerCase(), value]);
+
+/** Returns a value in command-line form. A string keeps its text, even if YAML would read `1e3` or `007` as a number. */
+function textOf(scalar: Scalar, { type }: Flag, isNanoseconds: boolean): string {
+  const text = scalar.source ?? String(scalar.value);
+  if (type === "boolean" && /^(y|yes|on)$/i.test(text)) return "true";
+  if (type === "boolean" && /^(n|no|off)$/i.test(text)) return "false";
+  if (type !== "integer" && type !== "size" && !(type === "duration" && isNanoseconds)) return text;
+  // A float, such as `8e9`, counts if it is whole.
+  const count = parseInteger(text) ?? (Number.isSafeInteger(scalar.value) ? scalar.value : undefined);
+  if (count === undefined) return text;
+  return type === "duration" ? `${count}ns` : String(count);
 }
 
 /** Returns the valid keys under `above`, a path with a trailing dot or the empty string for the top level. */

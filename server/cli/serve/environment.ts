@@ -39,7 +39,7 @@ export function parseEnvironment(environment: Environment): Settings {
     for (const label of Object.keys(environment).filter((name) => prefixOf(name) === prefix)) {
       const text = environment[label] ?? "";
       const flag = flags.get(label);
-      if (flag !== undefined && text !== "") settings.push({ flag, text, source, label });
+      if (flag !== undefined && text.trim() !== "") settings.push({ flag, text, source, label });
       else if (flag === undefined && !others.has(label)) {
         const near = nearestName(label, [...flags.keys()]);
         warnings.push(

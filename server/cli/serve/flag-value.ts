@@ -1,27 +1,26 @@
 // Parses flag values. The syntax is Go's, for compatibility with existing etcd scripts and configuration files.
-import { parseDurationMs } from "../../lib/go-text.ts";
+import { parseDurationMs, parseSizeBytes, splitList } from "../../lib/user-input.ts";
 import type { Flag, FlagType } from "./flag.ts";
 
 const trueTexts = ["1", "t", "T", "TRUE", "true", "True"];
 const falseTexts = ["0", "f", "F", "FALSE", "false", "False"];
 
 export function parseBoolean(text: string): boolean | undefined {
-  if (trueTexts.includes(text)) return true;
-  return falseTexts.includes(text) ? false : undefined;
+  if (trueTexts.includes(text.trim())) return true;
+  return falseTexts.includes(text.trim()) ? false : undefined;
 }
 
+/** As in Go, `0x`, `0o`, `0b` or a leading zero selects the base, and underscores may separate digits. */
 export function parseInteger(text: string): number | undefined {
-  if (!/^[+-]?(\d+|0x[0-9a-fA-F]+)$/.test(text)) return undefined;
-  const sign = text.startsWith("-") ? -1 : 1;
-  const value = sign * Number(text.replace(/^[+-]/, ""));
-  return Number.isSafeInteger(value) ? value : undefined;
+  const [, sign, digits] = /^([+-]?)(\d(?:_?[\da-z])*)$/i.exec(text.trim()) ?? [];
+  const literal = digits?.replaceAll("_", "").replace(/^0(?=\d)/, "0o") ?? "";
+  const value = /^(\d+|0[box].+)$/i.test(literal) ? Number(literal) : Number.NaN;
+  if (!Number.isSafeInteger(value)) return undefined;
+  return sign === "-" ? -value : value;
 }
 
-export const parseList = (text: string): readonly string[] =>
-  text
-    .split(",")
-    .map((part) => part.trim())
-    .filter((part) => part !== "");
+/** etcd's flags take a size as an integer, which may be negative. */
+export const parseSize = (text: string): number | undefined => parseInteger(text) ?? parseSizeBytes(text);
 
 interface Reading {
   readonly parse: (text: string) => unknown;
@@ -33,9 +32,10 @@ const readings: { readonly [T in FlagType]: Reading } = {
   string: { parse: (text) => text, expected: "a string", example: "..." },
   boolean: { parse: parseBoolean, expected: "true or false", example: "true" },
   integer: { parse: parseInteger, expected: "an integer", example: "100" },
-  duration: { parse: parseDurationMs, expected: "a duration such as 500ms, 5s or 1h30m", example: "5s" },
-  urls: { parse: parseList, expected: "comma-separated URLs", example: "http://127.0.0.1:2379" },
-  list: { parse: parseList, expected: "a comma-separated list", example: "a,b" },
+  size: { parse: parseSize, expected: "a size such as 1048576, 500MB or 8GiB", example: "8GiB" },
+  duration: { parse: parseDurationMs, expected: "a duration such as 500ms, 1m30s or 7d", example: "5s" },
+  urls: { parse: splitList, expected: "comma-separated URLs", example: "http://127.0.0.1:2379" },
+  list: { parse: splitList, expected: "a comma-separated list", example: "a,b" },
 };
 
 /** Returns the expected form and an example if `text` is invalid for the flag, and `undefined` if it is valid. */

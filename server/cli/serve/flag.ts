@@ -1,10 +1,10 @@
 // Types and constructors for server flag declarations. The flags themselves are in flags-table.ts.
 
 /**
- * Value syntax of a flag. A `duration` is a Go duration such as `1m30s`, or nanoseconds in the configuration file.
+ * Value syntax of a flag. A `size` is a number of bytes or has a unit, as in `8GiB`. A `duration` has units, as in `1m30s`.
  * `urls` and `list` are comma-separated.
  */
-export type FlagType = "string" | "boolean" | "integer" | "duration" | "urls" | "list";
+export type FlagType = "string" | "boolean" | "integer" | "size" | "duration" | "urls" | "list";
 
 /**
  * How Quorate treats a flag.
@@ -32,6 +32,8 @@ export interface Flag {
   readonly choices?: readonly string[];
   /** The error hint for an invalid value, if the hint for its type is too vague. */
   readonly invalidHint?: { readonly expected: string; readonly example: string };
+  /** White space and quotes around the value may belong to it, or are ignored by its reader. */
+  readonly isFreeText?: true;
   /** The flag cannot be set by an environment variable or in the configuration file. */
   readonly isCommandLineOnly?: true;
 }
@@ -41,7 +43,7 @@ export interface FlagGroup {
   readonly flags: readonly Flag[];
 }
 
-type More = Pick<Flag, "choices" | "invalidHint" | "isCommandLineOnly">;
+type More = Pick<Flag, "choices" | "invalidHint" | "isFreeText" | "isCommandLineOnly">;
 
 /** Declares an implemented flag. */
 export const used = (name: string, type: FlagType, preset: string, help: string, more: More = {}): Flag => ({

@@ -2,6 +2,7 @@
 // parse-flags.ts parses them, and resolve-config.ts turns them into a configuration.
 import { type Flag, type FlagGroup, ignored, noEffect, renamed, unsupported, used } from "./flag.ts";
 
+const freeText = { isFreeText: true } as const;
 const noOwnCalls = "a member never connects to its own client port";
 const noFallback = "a member always exits if discovery fails";
 const noOldDiscovery = "v2 discovery is not supported; use --discovery-endpoints and --discovery-token";
@@ -55,22 +56,15 @@ export const flagGroups: readonly FlagGroup[] = [
       noEffect("memory-mlock", "boolean", "false", "Lock the process memory to prevent swapping.", noMemoryLock),
       used(
         "memory-budget-bytes",
-        "integer",
+        "size",
         "0",
-        "Memory budget in bytes, at least 134217728 (128 MiB). 0 uses 3/4 of the cgroup limit, or half of the RAM.",
-        {
-          invalidHint: {
-            expected: "a number of bytes without a unit, at least 134217728 (128 MiB)",
-            example: "536870912",
-          },
-        },
+        "Memory budget, at least 128MiB. 0 uses 3/4 of the cgroup limit, or half of the RAM.",
       ),
       used(
         "quota-backend-bytes",
-        "integer",
+        "size",
         "0",
-        "Storage quota in bytes. 0 uses 2 GiB; a negative value disables the quota.",
-        { invalidHint: { expected: "a number of bytes without a unit", example: "2147483648" } },
+        "Storage quota, such as 8GiB. 0 uses 2 GiB; a negative value disables the quota.",
       ),
       noEffect("backend-bbolt-freelist-type", "string", "map", "Freelist type of bbolt.", ownStore, {
         choices: ["map", "array"],
@@ -108,9 +102,7 @@ export const flagGroups: readonly FlagGroup[] = [
     title: "Requests and transport",
     flags: [
       used("max-txn-ops", "integer", "128", "Maximum number of operations in a transaction."),
-      used("max-request-bytes", "integer", "1572864", "Maximum client request size in bytes, up to 32 MiB.", {
-        invalidHint: { expected: "a number of bytes without a unit", example: "1572864" },
-      }),
+      used("max-request-bytes", "size", "1572864", "Maximum client request size, up to 32MiB."),
       used(
         "max-concurrent-streams",
         "integer",
@@ -184,7 +176,7 @@ export const flagGroups: readonly FlagGroup[] = [
         "Enable Raft pre-vote, so that a partitioned member cannot disrupt the leader.",
       ),
       used("join", "list", "", "Comma-separated peer URLs of a cluster to join if the data directory is empty."),
-      used("token", "string", "", "Join token for --join; required if the cluster uses auth or TLS."),
+      used("token", "string", "", "Join token for --join; required if the cluster uses auth or TLS.", freeText),
       used("token-file", "string", "", "Path of a file that contains the join token."),
       used(
         "rejoin-file",
@@ -264,8 +256,8 @@ export const flagGroups: readonly FlagGroup[] = [
       used("discovery-cert", "string", "", "Client certificate file for the discovery service."),
       used("discovery-key", "string", "", "Private key file for --discovery-cert."),
       used("discovery-cacert", "string", "", "CA bundle for verifying the discovery service's certificate."),
-      used("discovery-user", "string", "", "Username or username:password for the discovery service."),
-      used("discovery-password", "string", "", "Password for --discovery-user."),
+      used("discovery-user", "string", "", "Username or username:password for the discovery service.", freeText),
+      used("discovery-password", "string", "", "Password for --discovery-user.", freeText),
       unsupported("discovery", "string", "", "URL of a v2 discovery service.", noOldDiscovery),
       noEffect("discovery-proxy", "string", "", "HTTP proxy for the v2 discovery service.", noOldDiscovery),
     ],
@@ -473,6 +465,7 @@ export const flagGroups: readonly FlagGroup[] = [
         "string",
         '{"maxsize": 100, "maxage": 0, "maxbackups": 0, "localtime": false, "compress": false}',
         "Log rotation settings: maxsize in megabytes, maxage in days, maxbackups, localtime and compress.",
+        freeText,
       ),
       used(
         "audit-log",
@@ -620,7 +613,7 @@ export const flagGroups: readonly FlagGroup[] = [
       ),
       used("registry-key-file", "string", "", "Private key file for --registry-cert-file."),
       used("registry-domain", "string", "quorate", "DNS domain of registered services."),
-      used("registry-max-udp-payload-bytes", "integer", "1232", "Maximum size of a DNS response over UDP."),
+      used("registry-max-udp-payload-bytes", "size", "1232", "Maximum size of a DNS response over UDP."),
       used(
         "registry-check-allow",
         "string",

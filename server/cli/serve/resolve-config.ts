@@ -1,7 +1,6 @@
 // Builds the member configuration from flags, environment variables and the configuration file. Validates rules that
 // span several flags, and collects all errors instead of stopping at the first.
 
-import { readFileSync } from "node:fs";
 import { isIP } from "node:net";
 import { totalmem } from "node:os";
 import type { ClientOptions } from "../../../sdk/index.ts";
@@ -11,8 +10,8 @@ import type { AutoCompaction } from "../../core/replica/maintenance/auto-compact
 import { maintenanceIntervals } from "../../core/replica/maintenance/maintenance-intervals.ts";
 import { supportedFeatureVersions } from "../../core/state/feature-version.ts";
 import { type ParsedSite, parseHost, parseOrigin } from "../../lib/foreign-requests.ts";
-import { parseDurationMs } from "../../lib/go-text.ts";
 import { memoryLimitBytes } from "../../lib/system/system-memory-limit.ts";
+import { parseDurationMs } from "../../lib/user-input.ts";
 import { defaultMemoryBudgetBytes, minMemoryBudgetBytes } from "../../member/memory.ts";
 import type { TokenSettings } from "../../services/auth/auth-components.ts";
 import { type JwtSignMethod, jwtSignMethods } from "../../services/auth/jwt-sign-methods.ts";
@@ -20,6 +19,7 @@ import { defaultKeepalive } from "../../transport/http2/keepalive.ts";
 import { defaultLimits } from "../../transport/limits.ts";
 import { parseListenUrl } from "../../transport/listen-url.ts";
 import type { Environment } from "../client/flag-values.ts";
+import { readKeyPair, readPemFile } from "../client/read-input.ts";
 import { developmentUrls } from "./development-urls.ts";
 import { parseEnvironment } from "./environment.ts";
 import { parseInteger } from "./flag-value.ts";
@@ -47,7 +47,7 @@ export interface ServeConfig {
 
 export type Resolved =
   | { readonly kind: "help" | "version" }
-  | { readonly kind: "problems"; readonly problems: readonly Problem[] }
+  | { readonly kind: "problems"; readonly problems: readonly Problem[]; readonly warnings: readonly string[] }
   | { readonly kind: "config"; readonly config: ServeConfig };
 
 const maxElectionTimeoutMs = 50_000;
@@ -95,7 +95,7 @@ export async function resolveConfig(
   const configured = resolveMember(merged.table, environment, pki !== undefined, problems, warnings);
   const log = resolveLog(merged.table, problems);
   problems.push(...(await checkSidecars(merged.table, environment)));
-  if (problems.length > 0) return { kind: "problems", problems };
+  if (problems.length > 0) return { kind: "problems", problems, warnings };
   const sidecarUser = sidecarUserOf(merged.table, environment);
   const member: MemberConfig = {
     ...configured,
@@ -177,14 +177,15 @@ function resolveMember(
     heartbeatIntervalMs: table.integer("heartbeat-interval"),
     electionTimeoutMs: table.integer("election-timeout"),
     maxTxnOps: table.integer("max-txn-ops"),
-    maxRequestBytes: table.integer("max-request-bytes"),
+    maxRequestBytes: table.sizeBytes("max-request-bytes"),
     auditLog: table.string("audit-log") || "default",
     auditLogWrites: table.boolean("audit-log-writes"),
     slowCallMs: table.durationMs("warning-unary-request-duration") || 300,
     slowApplyMs: table.durationMs("warning-apply-duration") || 100,
     defragmentThresholdMegabytes: table.integer("bootstrap-defrag-threshold-megabytes"),
-    quotaBytes: quotaOf(table.integer("quota-backend-bytes")),
-    memoryBudgetBytes: table.integer("memory-budget-bytes") || defaultMemoryBudgetBytes(memoryLimitBytes(), totalmem()),
+    quotaBytes: quotaOf(table.sizeBytes("quota-backend-bytes")),
+    memoryBudgetBytes:
+      table.sizeBytes("memory-budget-bytes") || defaultMemoryBudgetBytes(memoryLimitBytes(), totalmem()),
     maintenanceIntervals: {
       ...maintenanceIntervals,
       corruptCheckIntervalMs: Math.max(0, table.durationMs("corrupt-check-time")),
@@ -226,14 +227,14 @@ function checkRanges(table: SettingsTable, problems: Problem[]): void {
   const retentionHint = "a positive duration; --auto-compaction-retention=0 disables compaction";
   expect(table.durationMs("history-retention") > 0, "history-retention", retentionHint, "24h");
   expect(table.integer("max-txn-ops") > 0, "max-txn-ops", "at least 1", "128");
-  expect(table.integer("max-request-bytes") > 0, "max-request-bytes", "at least 1", "1572864");
+  expect(table.sizeBytes("max-request-bytes") > 0, "max-request-bytes", "at least 1", "1572864");
   expect(
-    table.integer("max-request-bytes") <= maxRequestBytesLimit,
+    table.sizeBytes("max-request-bytes") <= maxRequestBytesLimit,
     "max-request-bytes",
     `at most ${maxRequestBytesLimit} (32 MiB)`,
     `${maxRequestBytesLimit}`,
   );
-  const memoryBudgetBytes = table.integer("memory-budget-bytes");
+  const memoryBudgetBytes = table.sizeBytes("memory-budget-bytes");
   const isBudgetValid = memoryBudgetBytes === 0 || memoryBudgetBytes >= minMemoryBudgetBytes;
   expect(isBudgetValid, "memory-budget-bytes", `0, or at least ${minMemoryBudgetBytes} (128 MiB)`, "536870912");
   expect(table.integer("auth-token-ttl") > 0, "auth-token-ttl", "at least 1 second", "300");
@@ -390,7 +391,8 @@ function resolveAutoCompaction(
   if (isExplicit && table.setting("history-retention") !== undefined)
     warnings.push(`${table.label("history-retention")} is ignored, because etcd's auto-compaction flags are set`);
   if (!isExplicit) return { mode: "adaptive", retentionMs: table.durationMs("history-retention") };
-  const count = parseInteger(text || "0");
+  // Unlike an integer flag, etcd reads this count as decimal, whatever its first digit.
+  const count = parseInteger((text || "0").replace(/^0+(?=\d)/, ""));
   const amount = isRevisions || count !== undefined ? count : parseDurationMs(text);
   if (amount === undefined || amount < 0) {
     const expected = isRevisions
@@ -477,7 +479,11 @@ function resolveDiscovery(table: SettingsTable, problems: Problem[]): Discovery 
 function readDiscoveryOptions(table: SettingsTable): ClientOptions {
   const scheme = table.boolean("discovery-insecure-transport") ? "http" : "https";
   const probeAfter = table.durationMs("discovery-keepalive-time");
-  const read = (name: string): Buffer => readFileSync(table.string(name));
+  const [ca, cert, key] = [
+    table.string("discovery-cacert"),
+    table.string("discovery-cert"),
+    table.string("discovery-key"),
+  ];
   // As in etcdctl, the password is given either as `user:password` or in its own flag.
   const [username = "", ...rest] = table.string("discovery-user").split(":");
   const password = table.string("discovery-password") || rest.join(":");
@@ -487,8 +493,8 @@ function readDiscoveryOptions(table: SettingsTable): ClientOptions {
     requestTimeout: table.durationMs("discovery-request-timeout"),
     liveness: { probeAfter, deadAfter: probeAfter + table.durationMs("discovery-keepalive-timeout") },
     tls: {
-      ...(table.string("discovery-cacert") === "" ? {} : { ca: read("discovery-cacert") }),
-      ...(table.string("discovery-cert") === "" ? {} : { cert: read("discovery-cert"), key: read("discovery-key") }),
+      ...(ca === "" ? {} : { ca: readPemFile(ca, "certificate") }),
+      ...(cert === "" ? {} : readKeyPair(cert, key)),
       ...(table.boolean("discovery-insecure-skip-tls-verify") ? { rejectUnauthorized: false } : {}),
     },
     ...(username === "" ? {} : { credentials: { username, password } }),

@@ -1,7 +1,6 @@
 // Resolves the flags for joining a cluster and for automatic membership changes.
 
 import { createHash } from "node:crypto";
-import { readFileSync } from "node:fs";
 import { userInfo } from "node:os";
 import { isAbsolute, join, relative, resolve, sep } from "node:path";
 import { BackupLocationError, parseLocation } from "../../backup/location.ts";
@@ -9,6 +8,7 @@ import type { MemberConfig } from "../../config.ts";
 import { isValidPeerUrl } from "../../core/replica/membership/peer-urls.ts";
 import { ordinalOf } from "../../core/replica/membership/scale-down.ts";
 import type { Environment } from "../client/flag-values.ts";
+import { readTextFile } from "../client/read-input.ts";
 import { clusterOf } from "./initial-cluster.ts";
 import type { Problem } from "./setting.ts";
 import type { SettingsTable } from "./settings-table.ts";
@@ -45,7 +45,7 @@ export function resolveJoin(
   const tokenFile = table.string("token-file");
   if (token !== "" && tokenFile !== "") report("token-file", "both a token and a token file", "only one", "FILE");
   try {
-    if (tokenFile !== "") token = readFileSync(tokenFile, "utf8").trim();
+    if (tokenFile !== "") token = readTextFile(tokenFile).trim();
   } catch (error) {
     report("token-file", (error as Error).message, "a readable file", "/etc/quorate/token");
   }

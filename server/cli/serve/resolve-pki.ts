@@ -1,6 +1,7 @@
 // Managed certificates: `quorate init`, a join token with a CA hash, --pki-dir, --shared-ca-dir, or CAs from an earlier
 // start. This mode only changes defaults, so the rest is resolved as for any member with mutual TLS.
-import { existsSync, readFileSync } from "node:fs";
+
+import { existsSync } from "node:fs";
 import { isIP, isIPv6 } from "node:net";
 import { networkInterfaces } from "node:os";
 import { join, resolve } from "node:path";
@@ -10,6 +11,7 @@ import { parseJoinToken } from "../../pki/join-token.ts";
 import { caDirOf, caFileOf, leafFileOf } from "../../pki/pki-paths.ts";
 import { hostPort, isListenUrl, tcpTargetsOf } from "../../transport/listen-url.ts";
 import { normalizeAddress } from "../../transport/tls/certificate.ts";
+import { readTextFile } from "../client/read-input.ts";
 import { flagsByName } from "./flags-table.ts";
 import { clusterOf } from "./initial-cluster.ts";
 import { isInside } from "./resolve-join.ts";
@@ -100,7 +102,7 @@ function isManaged(table: SettingsTable, dir: string): boolean {
   if (table.list("join").length === 0) return false;
   const tokenFile = table.string("token-file");
   try {
-    const token = tokenFile === "" ? table.string("token") : readFileSync(tokenFile, "utf8").trim();
+    const token = tokenFile === "" ? table.string("token") : readTextFile(tokenFile).trim();
     return parseJoinToken(token)?.caHash !== undefined;
   } catch {
     // Reported with the other flags for joining.

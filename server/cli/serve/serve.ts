@@ -52,7 +52,7 @@ export async function serve(
       process.stdout.write(versionText(apiVersionOf(process.env)));
       return 0;
     case "problems":
-      process.stderr.write(formatProblems(resolved.problems));
+      process.stderr.write(formatProblems(resolved.problems, resolved.warnings));
       return usageStatus;
     case "config":
       return runMember(resolved.config);

@@ -39,15 +39,15 @@ export interface Settings {
   readonly warnings: readonly string[];
 }
 
-/** Formats configuration errors for stderr. */
-export function formatProblems(problems: readonly Problem[]): string {
+/** Formats configuration errors for stderr. A warning may explain an error, as that of a mistyped key does. */
+export function formatProblems(problems: readonly Problem[], warnings: readonly string[] = []): string {
   const count = problems.length === 1 ? "1 error" : `${problems.length} errors`;
   const blocks = problems.map(
     ({ label, found, expected, suggestion }) =>
       `\n  ${label}\n    found:     ${found}\n    expected:  ${expected}\n    try:       ${suggestion}\n`,
   );
   // A misplaced join token ends up here as an argument or a path.
-  const report = blocks
+  const report = [...blocks, ...warnings.map((warning) => `\n  warning: ${warning}\n`)]
     .join("")
     .replace(/\w*:\S*@\S*/g, redactUrl)
     .replace(/(qrt1\.\w+\.)[\w.-]+/g, "$1(hidden)");

@@ -2,10 +2,10 @@
 // line, QUORATE_ variables, ETCD_ variables, configuration file, image defaults, built-in defaults. In etcd, by
 // contrast, a configuration file disables all other sources.
 
-import { parseDurationMs } from "../../lib/go-text.ts";
+import { describeStrayLineEnd, parseDurationMs, splitList } from "../../lib/user-input.ts";
 import { nearestName } from "../nearest-name.ts";
 import type { Flag } from "./flag.ts";
-import { faultOf, isDefault, parseBoolean, parseInteger, parseList } from "./flag-value.ts";
+import { faultOf, isDefault, parseBoolean, parseInteger, parseSize } from "./flag-value.ts";
 import { featureGates, flagsByName } from "./flags-table.ts";
 import { formatAssignment, type Problem, type Setting, type SettingName, sources } from "./setting.ts";
 
@@ -24,6 +24,7 @@ export interface SettingsTable {
   string(name: string): string;
   boolean(name: string): boolean;
   integer(name: string): number;
+  sizeBytes(name: string): number;
   durationMs(name: string): number;
   list(name: string): readonly string[];
   /** Whether a feature gate is enabled, by --feature-gates or by its deprecated flag. */
@@ -92,10 +93,11 @@ function tableOf(winners: ReadonlyMap<string, Setting>, gates: readonly Setting[
     string: text,
     boolean: (name) => parseBoolean(text(name))!,
     integer: (name) => parseInteger(text(name))!,
+    sizeBytes: (name) => parseSize(text(name))!,
     durationMs: (name) => parseDurationMs(text(name))!,
-    list: (name) => parseList(text(name)),
+    list: (name) => splitList(text(name)),
     gate: (name) => {
-      const listed = parseList(text(gatesName)).findLast((part) => part.split("=")[0]?.trim() === name);
+      const listed = splitList(text(gatesName)).findLast((part) => part.split("=")[0]?.trim() === name);
       const deprecatedFlag = gates.findLast(({ flag }) => flag.effect.kind === "renamed" && flag.effect.gate === name);
       const value = parseBoolean(listed?.split("=")[1]?.trim() ?? deprecatedFlag?.text ?? "");
       return value ?? featureGates.find((gate) => gate.name === name)!.default;
@@ -112,9 +114,25 @@ function checkValue(setting: Setting): Problem | undefined {
   if (flag.effect.kind === "ignored") return undefined;
   const target = flagsByName.get(nameOf(flag))!;
   const typed: Flag = flag.effect.kind === "renamed" && flag.effect.gate === undefined ? target : flag;
+  const stray = typed.type === "string" ? describeStrayText(setting) : undefined;
+  if (stray !== undefined) return problemOf(setting, "only the value", "VALUE", stray);
   const fault = faultOf(typed, text);
   if (fault === undefined) return undefined;
   return problemOf(setting, fault.expected, fault.example, `"${text}"`);
+}
+
+/**
+ * Describes what a script or a file of variables has left around a value, without quoting the value. Removing it is not
+ * safe: a member that has run with `data ` as its directory would start empty in `data`.
+ */
+function describeStrayText({ flag, text, source }: Setting): string | undefined {
+  if (source === "file") return undefined;
+  const lineEnd = describeStrayLineEnd(text);
+  if (lineEnd !== undefined || flag.isFreeText) return lineEnd;
+  if (text !== text.trim()) return "it starts or ends with white space";
+  return /^(["']).*\1$/s.test(text)
+    ? "it is enclosed in quotes, which docker run --env-file does not remove"
+    : undefined;
 }
 
 /** Returns a warning for a flag that has no effect, or a problem for one that is unsupported. */
@@ -140,7 +158,7 @@ function checkEffect({ flag, text, label }: Setting): Problem | string | undefin
 function checkGates(setting: Setting | undefined): (Problem | string)[] {
   if (setting === undefined) return [];
   const { label } = setting;
-  return parseList(setting.text).flatMap((part): (Problem | string)[] => {
+  return splitList(setting.text).flatMap((part): (Problem | string)[] => {
     const [name = "", text = ""] = part.split("=").map((entry) => entry.trim());
     const isAll = name === "AllAlpha" || name === "AllBeta";
     const gate = featureGates.find((candidate) => candidate.name === name);

@@ -13,6 +13,7 @@ import type { Permission } from "../../core/state/auth/user-role-codec.ts";
 import { byteStringFrom, endOfPrefix } from "../../lib/byte-string.ts";
 import type { Clock, Timer } from "../../lib/clock.ts";
 import type { Logger } from "../../lib/logger.ts";
+import { parseSizeBytes, splitList } from "../../lib/user-input.ts";
 import { hostsOfUrls } from "../../pki/pki-dir.ts";
 import { caFileOf, leafFileOf } from "../../pki/pki-paths.ts";
 import type { SidecarUser } from "../../pki/sidecar-user.ts";
@@ -63,7 +64,7 @@ const checks = [
     name: "registry-server-urls",
     example: "http://10.0.0.1:8500,http://10.0.0.2:8500",
     expected: expectedServerUrls,
-    isValid: (text: string) => text === "" || text.split(",").every(isServerUrl),
+    isValid: (text: string) => splitList(text).every(isServerUrl),
   },
   { name: "registry-domain", example: "quorate", ...domain },
   {
@@ -76,7 +77,7 @@ const checks = [
     name: "registry-max-udp-payload-bytes",
     example: "8192",
     expected: "512 to 65507",
-    isValid: (text: string) => isUdpPayloadSize(Number(text)),
+    isValid: (text: string) => isUdpPayloadSize(parseSizeBytes(text) ?? 0),
   },
 ] as const;
 const allowList = {
@@ -222,7 +223,7 @@ async function isAllowList(text: string): Promise<boolean> {
   // Imported lazily, because the recipes depend on the SDK.
   const { ProbeAllowList } = await import("../../../recipes/internal.ts");
   try {
-    new ProbeAllowList(text.split(",").filter((rule) => rule !== "" && rule !== "none"));
+    new ProbeAllowList(splitList(text).filter((rule) => rule !== "none"));
     return true;
   } catch {
     return false;

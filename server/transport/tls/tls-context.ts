@@ -12,6 +12,7 @@ import { authoritiesOf } from "./certificate.ts";
 import type { ClientRules } from "./client-verifier.ts";
 import { Revocations } from "./revocations.ts";
 import { reissueIfNotYetValid } from "./self-signed.ts";
+import { loadAuthorities, loadKeyPair } from "./tls-files.ts";
 
 /** TLS settings of a listener. The names follow etcd's flags. */
 export interface TlsRules {
@@ -35,6 +36,8 @@ export interface TlsRules {
 export interface TlsOptions extends TlsRules {
   readonly certFile: string;
   readonly keyFile: string;
+  /** What the names of the flags for these files start with, for error messages. */
+  readonly flagPrefix?: "peer-" | "";
   /** Whether the certificate was generated for --auto-tls. It is then reissued if the clock goes back past its start. */
   readonly isSelfSigned?: boolean;
 }
@@ -140,13 +143,10 @@ interface Loaded {
 }
 
 async function load(options: TlsOptions): Promise<Loaded> {
-  const { certFile, keyFile, trustedCaFile, crlFile } = options;
-  const cert = await readFile(certFile);
+  const { certFile, keyFile, trustedCaFile, crlFile, flagPrefix = "" } = options;
   const files: Files = {
-    cert,
-    // If one file holds the certificate and the key, read it once: it may be replaced between two reads.
-    key: keyFile === certFile ? cert : await readFile(keyFile),
-    ca: trustedCaFile === undefined ? undefined : await readFile(trustedCaFile),
+    ...loadKeyPair(flagPrefix, certFile, keyFile),
+    ca: trustedCaFile === undefined ? undefined : loadAuthorities(flagPrefix, trustedCaFile),
     crl: crlFile === undefined ? undefined : await readFile(crlFile),
   };
   return { secureOptions: secureOptionsOf(options, files), rules: await rulesOf(options, files) };

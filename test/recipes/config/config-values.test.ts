@@ -188,7 +188,7 @@ test("environment: a blank variable is unset, unless `allowBlank` is set", async
       return config.current;
     };
     assert.deepEqual(await load({}), defaults);
-    assert.deepEqual(await load({ allowBlank: true }), { ttl: 0, name: blank, hosts: [] });
+    assert.deepEqual(await load({ allowBlank: true }), { ttl: 0, name: blank.replace("\r", ""), hosts: [] });
     await assert.rejects(load({ required: true }), /environment: the source is required/);
   }
 });

@@ -1,6 +1,5 @@
 // Converts YAML values to JSON for the UI's tree view.
-import { CST, isAlias, isPair, Lexer, Parser, parseDocument, visit } from "yaml";
-import { describeExpansionExcess, describeYamlExcess } from "../../../../recipes/internal.ts";
+import { parseYaml, visit } from "../../../../recipes/config/yaml.ts";
 
 /** Parsing blocks the event loop and can take quadratic time, so the input size is limited. */
 export const maxYamlLength = 16 * 1024;
@@ -15,12 +14,10 @@ const start = /^(?:[^\S\n]*(?:---[^\S\n]*)?(?:#[^\n]*)?\n)*[^\S\n]*(?:- |[\w."'/
 /** Returns the YAML document as JSON, or `undefined` if `text` exceeds a limit, is invalid YAML or is a plain scalar. */
 export function yamlAsJson(text: string): string | undefined {
   if (text.length > maxYamlLength || !start.test(text)) return undefined;
-  if (describeYamlExcess({ CST, Lexer, Parser }, text) !== undefined) return undefined;
+  const parsed = parseYaml(text, { intAsBigInt: true, tolerated: ["TAG_RESOLVE_FAILED"] });
+  if ("problem" in parsed) return undefined;
+  const { document } = parsed;
   try {
-    const options = { intAsBigInt: true, stringKeys: true, logLevel: "silent", prettyErrors: false } as const;
-    const document = parseDocument(text, options);
-    if (document.errors.length > 0) return undefined;
-    if (describeExpansionExcess({ isAlias, isPair }, document.contents) !== undefined) return undefined;
     visit(document, {
       // Show what is stored: `000415` is not 415, and `.inf` is not null.
       Scalar(_, node) {

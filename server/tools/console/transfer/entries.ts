@@ -1,8 +1,7 @@
 // The export file format: one JSON line or YAML list item per key. Binary data is stored in `keyBase64` and
 // `valueBase64`.
 
-import { CST, type Document, isScalar, Lexer, Parser, parseDocument, stringify, visit } from "yaml";
-import { describeYamlExcess } from "../../../../recipes/internal.ts";
+import { formatYaml, parseYaml, visit } from "../../../../recipes/config/yaml.ts";
 import { type ByteString, byteStringFrom, bytesOf } from "../../../lib/byte-string.ts";
 import { isObject, type JsonFields, parseLimitedJson } from "../../../lib/json-fields.ts";
 import { storedValue } from "../../diagnostics/index.ts";
@@ -22,7 +21,7 @@ export function writeEntry({ key, value, isLeased }: Entry, format: TransferForm
     ...written("value", value),
     ...(isLeased ? { leased: "yes" } : {}),
   };
-  return format === "jsonl" ? `${JSON.stringify(fields)}\n` : stringify([fields], { lineWidth: 0 });
+  return format === "jsonl" ? `${JSON.stringify(fields)}\n` : formatYaml([fields]);
 }
 
 function written(name: string, bytes: Uint8Array): JsonFields {
@@ -74,36 +73,20 @@ function readLines(text: string): readonly JsonFields[] {
 }
 
 function readYaml(text: string): readonly JsonFields[] {
-  // The limit of the request body bounds the size: one entry may hold the largest value.
-  const excess = describeYamlExcess({ CST, Lexer, Parser }, text, Number.POSITIVE_INFINITY);
-  if (excess !== undefined) throw invalidFile(excess);
-  // The failsafe schema parses every scalar as a string, so values such as 1.10 are preserved. The parser's duplicate
-  // key check and pretty errors take quadratic time and could block the event loop for hours, so both are disabled.
-  const linear = { uniqueKeys: false, prettyErrors: false };
-  const document = parseDocument(text, { schema: "failsafe", logLevel: "silent", ...linear });
-  const [problem] = document.errors;
-  if (problem !== undefined) {
-    const line = text.slice(0, problem.pos[0]).split("\n").length;
-    throw invalidFile(`line ${line}: ${problem.message.slice(0, 500)}`);
-  }
-  checkNodes(document);
-  const list: unknown = document.toJS();
-  if (list === null) return [];
-  if (!Array.isArray(list)) throw invalidFile('expected a list of entries with "key" and "value" fields');
-  return list.map(fieldsOf);
-}
-
-function checkNodes(document: Document): void {
-  visit(document, {
-    /** Aliases can expand exponentially and exhaust memory. */
+  // The limit of the request body bounds the size: one entry may hold the largest value. The failsafe schema parses every
+  // scalar as a string, so values such as 1.10 are preserved.
+  const parsed = parseYaml(text, { schema: "failsafe", maxBytes: Number.POSITIVE_INFINITY });
+  if ("problem" in parsed) throw invalidFile(parsed.problem);
+  visit(parsed.document, {
+    // A few aliases of a large value would exhaust memory.
     Alias() {
       throw invalidFile("YAML aliases (*name) are not supported");
     },
-    Map(_, { items }) {
-      const names = new Set(items.map(({ key }) => (isScalar(key) ? key.value : key)));
-      if (names.size < items.length) throw invalidFile("an entry has a duplicate field");
-    },
   });
+  const list: unknown = parsed.document.toJS();
+  if (list === null) return [];
+  if (!Array.isArray(list)) throw invalidFile('expected a list of entries with "key" and "value" fields');
+  return list.map(fieldsOf);
 }
 
 function fieldsOf(value: unknown): JsonFields {

@@ -138,6 +138,7 @@ const badValues = {
   string: badPaths,
   list: badPaths,
   integer: ["-1"],
+  size: ["-1"],
   duration: ["-1s"],
   boolean: isLongRun ? ["true"] : [],
 };

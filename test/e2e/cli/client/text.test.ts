@@ -17,7 +17,7 @@ import {
   parseCommand,
   parseCommandArguments,
 } from "../../../../server/cli/client/parse-command.ts";
-import { promptPassword } from "../../../../server/cli/client/prompt.ts";
+import { promptPassword, readPasswordLine } from "../../../../server/cli/client/prompt.ts";
 import { toBytes } from "../../../../server/cli/client/raw-text.ts";
 import { isOpen, parseCompare, parseOperation, splitWords } from "../../../../server/cli/client/txn-grammar.ts";
 import { variableWarnings } from "../../../../server/cli/client/variables.ts";
@@ -25,9 +25,9 @@ import { completions } from "../../../../server/cli/commands/completion.ts";
 import { createPrinter } from "../../../../server/cli/printers/printer.ts";
 import { variableOf } from "../../../../server/cli/serve/environment.ts";
 import { flagsByName } from "../../../../server/cli/serve/flags-table.ts";
-
 import { goDuration, goJson, goQuote, goSize, hexBytes } from "../../../../server/lib/go-text.ts";
 import { fromBytes } from "../../../../server/lib/lossless-utf8.ts";
+import { savedForms } from "../../../support/saved-forms.ts";
 import { seedFromEnvironment } from "../../../support/seed.ts";
 import { runInProcess } from "../run-program.ts";
 
@@ -174,9 +174,12 @@ test("lines are split on whitespace, with escapes in double quotes only", () => 
   assert.deepEqual(splitWords(""), []);
   assert.deepEqual(splitWords('""'), [""]);
   assert.deepEqual(
-    [isOpen('put a "b'), isOpen('put a "b"'), isOpen("put 'a\"'"), isOpen('put a "b\\"')],
-    [true, false, false, true],
+    ['put a "b', 'put a "b"', "put 'a\"'", 'put a "b\\"', 'put a 5"'].map((line) => isOpen(line, false)),
+    [true, false, false, true, false],
   );
+  assert.equal(isOpen('value("a ") = "b "', true), false);
+  for (const word of ['{"port":80}', "it's", 'a="b"', "a\u00a0b"])
+    assert.deepEqual(splitWords(`put ${word}`), ["put", word]);
   for (const bad of ['"a', "'a", '"\\q"', '"\\xzz"', '"\\ud800"'])
     assert.throws(() => splitWords(bad), CommandError, bad);
 });
@@ -230,7 +233,17 @@ test("lines are reassembled from chunks, and an unterminated line is dropped", a
   );
   assert.equal(await lines.next(), undefined);
   assert.equal(await lines.next(), undefined);
-  assert.equal(lines.unterminated, "d");
+  assert.equal(await lines.nextOrRest(), "d");
+});
+
+test("a password on stdin is its text, or is refused", async () => {
+  const read = (bytes: Uint8Array) => readPasswordLine(Readable.from([bytes]));
+  for (const [form, bytes] of savedForms("pä ss \n")) {
+    if (form.startsWith("UTF-16")) await assert.rejects(read(bytes), /stdin: it is UTF-16/);
+    else assert.equal(await read(bytes), "pä ss ", form);
+  }
+  for (const bytes of [Buffer.from("pä", "latin1"), Buffer.from("pass", "utf16le")])
+    await assert.rejects(read(bytes), /not UTF-8/);
 });
 
 test("every command has help that lists its flags, and has completions", async () => {

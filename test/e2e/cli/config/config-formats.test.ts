@@ -31,6 +31,35 @@ test("templates insert values unescaped, or as JSON", () => {
   }
 });
 
+test("a default keeps 0 and false, and a section prints a value as written", () => {
+  const withDefault = parseTemplate("{{#a}}{{.}}{{/a}}{{^a}}80{{/a}}");
+  assert.deepEqual(
+    [0, false, "no", 1, null, undefined].map((a) => withDefault({ a })),
+    ["0", "false", "no", "1", "80", "80"],
+  );
+  const line = parseTemplate("{{#a}}set {{.}}{{/a}}{{^a}}unset{{/a}}");
+  assert.deepEqual(
+    [0, "off", false].map((a) => line({ a })),
+    ["set 0", "set off", "unset"],
+  );
+});
+
+test("a condition that spells false is refused", () => {
+  for (const template of ["{{#debug}}x{{/debug}}", "{{^debug}}x{{/debug}}"]) {
+    for (const debug of ["no", "False", "off", "0"])
+      assert.throws(() => parseTemplate(template)({ debug }), /condition debug is text/);
+  }
+  assert.equal(parseTemplate("{{#debug}}x{{/debug}}")({ debug: "yes" }), "x");
+});
+
+test("a template loops over the keys of a mapping", () => {
+  const hosts = { a: { port: 1 }, "b.c": { port: 0 } };
+  assert.equal(parseTemplate("{{#entries hosts}}{{key}}:{{value.port}} {{/entries hosts}}")({ hosts }), "a:1 b.c:0 ");
+  assert.throws(() => parseTemplate("{{#hosts}}{{.}}{{/hosts}}")({ hosts }), /write \{\{#entries hosts\}\}/);
+  assert.throws(() => parseTemplate("{{#entries ids}}{{/entries ids}}")(values), /requires a mapping/);
+  assert.throws(() => parseTemplate("{{#entries typo}}{{/entries typo}}")(values), /no value for entries typo/);
+});
+
 test("templates accept quoted names", () => {
   const template = parseTemplate('{{limits."a.b"}} {{#limits}}{{"a.b"}} {{json "c.d"}}{{/limits}}');
   assert.equal(template({ limits: { "a.b": 1 }, "c.d": "x" }), '1 1 "x"');

@@ -18,7 +18,7 @@ import {
 import { serveHelp } from "../../../../server/cli/serve/help.ts";
 import { type Resolved, resolveConfig, type ServeConfig } from "../../../../server/cli/serve/resolve-config.ts";
 import { formatProblems, type Problem } from "../../../../server/cli/serve/setting.ts";
-import { parseDurationMs } from "../../../../server/lib/go-text.ts";
+import { parseDurationMs } from "../../../../server/lib/user-input.ts";
 import { defaultMemoryBudgetBytes } from "../../../../server/member/memory.ts";
 import { etcdFlags, etcdGates, etcdIgnored } from "./etcd-flags.ts";
 
@@ -196,7 +196,7 @@ test("flag values are parsed as in Go", () => {
   for (const text of ["1", "t", "T", "true", "True", "TRUE"]) assert.equal(parseBoolean(text), true);
   for (const text of ["0", "f", "F", "false", "False", "FALSE"]) assert.equal(parseBoolean(text), false);
   for (const text of ["", "yes", "tRUE", "01"]) assert.equal(parseBoolean(text), undefined);
-  assert.deepEqual(["0", "-5", "+7", "0x1f", "1572864"].map(parseInteger), [0, -5, 7, 31, 1572864]);
+  assert.deepEqual(["0", "-5", "+7", "0x1f", "010", "1_000"].map(parseInteger), [0, -5, 7, 31, 8, 1000]);
   assert.deepEqual(["", "1.5", "1e3", "abc", "99999999999999999999"].map(parseInteger), Array(5).fill(undefined));
   const durations = {
     "1h30m": 5_400_000,
@@ -208,7 +208,7 @@ test("flag values are parsed as in Go", () => {
     ".5m": 30_000,
   };
   for (const [text, ms] of Object.entries(durations)) assert.equal(parseDurationMs(text), ms, text);
-  for (const text of ["", "5", "s", "5 s", "1d", "5sec"]) assert.equal(parseDurationMs(text), undefined, text);
+  for (const text of ["", "5", "s", "5 s", "1w", "5sec"]) assert.equal(parseDurationMs(text), undefined, text);
 });
 
 test("precedence is command line, QUORATE_, ETCD_, config file, default", async () => {
@@ -333,7 +333,7 @@ test("an unreadable, malformed or mistyped configuration file is reported", asyn
   await withFile("name: [a\n", async (path) => {
     assert.equal((await problemsOf(["--config-file", path]))[0]?.label, path);
     writeFileSync(path, "data-dir: caf\u00e9\n", "latin1");
-    assert.match((await problemsOf(["--config-file", path]))[0]?.found ?? "", /not valid for encoding utf-8/);
+    assert.match((await problemsOf(["--config-file", path]))[0]?.found ?? "", /it is not UTF-8 text/);
   });
   await withFile("- a\n", async (path) => {
     assert.equal((await problemsOf(["--config-file", path]))[0]?.found, "a scalar or a sequence");
@@ -575,10 +575,10 @@ test("help lists every flag by group, with its default", async () => {
   assert.equal((await resolve(["--version"])).kind, "version");
 });
 
-test("a byte size with a unit is rejected with the expected form and a usable example", async () => {
-  const [problem] = await problemsOf(["--memory-budget-bytes", "128MiB"]);
-  assert.match(problem!.expected, /bytes without a unit/);
-  assert.equal(problem!.suggestion, "--memory-budget-bytes=536870912");
+test("a size with an unknown unit is rejected with the expected form", async () => {
+  assert.equal((await configOf(["--memory-budget-bytes", "128MiB"])).member.memoryBudgetBytes, 2 ** 27);
+  const [problem] = await problemsOf(["--memory-budget-bytes", "128megs"]);
+  assert.match(problem!.expected, /a size such as/);
 });
 
 test("origins and host names are normalized, or rejected if no request can match them", async () => {

@@ -423,3 +423,13 @@ simulate("a delayed write of a schedule's record does not make the next leader r
   await nextEvent(start(), "run");
   assert.deepEqual(slots, [...new Set(slots)]);
 });
+
+test("a pattern that another scheduler reads differently is refused", () => {
+  const parse = (pattern: string) => parseCron(pattern, "UTC", new Date(0));
+  for (const pattern of ["30 4 * * ? *", "0 10 ? * MON *", "cron(30 4 * * ? *)", "rate(5 minutes)"])
+    assert.throws(() => parse(pattern), /dialect of AWS/, pattern);
+  for (const pattern of ["0 30 4 ? * 2", "0 30 4 ? * 2-6 *"])
+    assert.throws(() => parse(pattern), /dialect of Quartz/, pattern);
+  for (const pattern of ["0 30 4 * * ?", "0 30 4 ? * THU", "0 30 4 ? * THU#1", " 30 4 ? * 4\r\n"])
+    assert.equal(parse(pattern).nextRun(new Date(0))?.toISOString(), "1970-01-01T04:30:00.000Z", pattern);
+});

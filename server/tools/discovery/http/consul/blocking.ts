@@ -1,5 +1,5 @@
 // Parses the `index` and `wait` parameters of Consul's blocking queries.
-import { parseDurationMs } from "../../../../lib/go-text.ts";
+import { parseDurationMs } from "../../../../lib/user-input.ts";
 import { HttpError } from "../response.ts";
 
 const waitMsDefault = 300_000;
