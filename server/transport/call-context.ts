@@ -8,6 +8,8 @@ export interface ClientCertificate {
   readonly commonName: string;
   readonly dnsNames: readonly string[];
   readonly ipAddresses: readonly string[];
+  /** Set if the issuer has marked the certificate as identifying its user on the HTTP APIs too. */
+  readonly hasHttpMark?: true;
 }
 
 export interface ConnectionInfo {
@@ -17,6 +19,8 @@ export interface ConnectionInfo {
   readonly localAddress?: string | undefined;
   readonly isTls: boolean;
   readonly clientCertificate: ClientCertificate | undefined;
+  /** Set for an HTTP request from which `clientCertificate` was removed although it names a user. */
+  readonly certificateIgnoredAs?: "unmarked" | "browser" | undefined;
   /** Charges what the connection holds to its user. Absent if the server has no users. */
   readonly account?: ConnectionAccount;
 }

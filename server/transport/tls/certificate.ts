@@ -4,6 +4,9 @@ import { X509Certificate } from "node:crypto";
 import ipaddr from "ipaddr.js";
 import type { ClientCertificate } from "../call-context.ts";
 
+/** The organizational unit that makes a certificate identify its user on the HTTP APIs. */
+export const httpMarkUnit = "Quorate HTTP identity";
+
 /** Returns the names in a certificate. As in etcd, the common name is the subject's last one, or the empty string. */
 export function certificateNames(certificate: X509Certificate): ClientCertificate {
   // Node.js JSON-quotes unusual values and escapes their commas, so a value cannot forge another entry.
@@ -13,11 +16,13 @@ export function certificateNames(certificate: X509Certificate): ClientCertificat
       .filter((entry) => entry.startsWith(prefix))
       .map((entry) => entry.slice(prefix.length))
       .map((value) => (value.startsWith('"') ? (JSON.parse(value) as string) : value));
+  // A repeated attribute is an array.
+  const { subject } = certificate.toLegacyObject();
   return {
-    // A repeated attribute is an array.
-    commonName: [certificate.toLegacyObject().subject?.CN ?? []].flat().at(-1) ?? "",
+    commonName: [subject?.CN ?? []].flat().at(-1) ?? "",
     dnsNames: valuesOf("DNS:"),
     ipAddresses: valuesOf("IP Address:").map(normalizeAddress),
+    ...([subject?.OU ?? []].flat().includes(httpMarkUnit) && { hasHttpMark: true }),
   };
 }
 
