@@ -7,6 +7,7 @@ import type { TransportLimits } from "../transport/limits.ts";
 import { fanOutAllowance, Pacer } from "../transport/pacer.ts";
 import { SendQuota, type ServerSendQuota } from "../transport/send-quota.ts";
 import type { Access } from "./auth/access.ts";
+import { httpConnectionOf } from "./auth/http-identity.ts";
 import { wireStatusOf } from "./grpc/errors.ts";
 import type { LocalCaller } from "./local-calls.ts";
 
@@ -77,7 +78,6 @@ export class HttpCallers {
       sendQuota = new SendQuota(this.#limits, this.#server, this.#pacer, undefined, connection.account);
       this.#sendQuotas.set(connection, sendQuota);
     }
-    // As in etcd, HTTP requests are not authenticated by client certificate, since a proxy may use one for many users.
-    return { metadata, connection: { ...connection, clientCertificate: undefined }, sendQuota, signal, abortResponse };
+    return { metadata, connection: httpConnectionOf({ connection, headers }), sendQuota, signal, abortResponse };
   }
 }

@@ -1,7 +1,9 @@
 // Maps gRPC statuses to HTTP responses as grpc-gateway does.
 import { Status } from "nice-grpc-common";
+import type { ConnectionInfo } from "../../transport/call-context.ts";
 import { abortKindOf, type GrpcStatus, statusOfError } from "../../transport/grpc/grpc-status.ts";
 import type { HttpResponse } from "../../transport/http/http-handler.ts";
+import { withCertificateRemedy } from "../auth/http-identity.ts";
 
 /** HTTP statuses, indexed by gRPC status code. */
 const httpStatuses = [200, 499, 500, 400, 504, 404, 409, 403, 429, 400, 409, 400, 501, 500, 503, 500, 401];
@@ -22,6 +24,12 @@ export function clientStatusOf(error: unknown, signal: AbortSignal): GrpcStatus 
   if (status === undefined) throw error;
   return status;
 }
+
+/** Adds the remedy to the status of a caller that is anonymous because its certificate was ignored. */
+export const explained = ({ code, details }: GrpcStatus, connection: ConnectionInfo): GrpcStatus => ({
+  code,
+  details: withCertificateRemedy(details, connection),
+});
 
 export const notFound: GrpcStatus = { code: 5, details: "Not Found" };
 export const wrongMethod: GrpcStatus = { code: Status.UNIMPLEMENTED, details: "Method Not Allowed" };

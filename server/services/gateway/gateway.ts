@@ -15,7 +15,15 @@ import { HeldResponse, type HeldResponseOptions } from "../held-response.ts";
 import type { HttpCallers } from "../http-callers.ts";
 import { filler, type LocalCaller, type LocalCalls } from "../local-calls.ts";
 import { methodAt } from "./gateway-paths.ts";
-import { clientStatusOf, errorJson, errorResponse, httpStatusOf, notFound, wrongMethod } from "./gateway-status.ts";
+import {
+  clientStatusOf,
+  errorJson,
+  errorResponse,
+  explained,
+  httpStatusOf,
+  notFound,
+  wrongMethod,
+} from "./gateway-status.ts";
 import { JsonError, JsonValues } from "./json-values.ts";
 import { messageFromJson } from "./message-from-json.ts";
 import { JsonWriter } from "./message-to-json.ts";
@@ -69,7 +77,7 @@ export function createGateway({ calls, callers, maxMessageBytes, bodyPool, clock
       // Drain the body so that the connection can be reused. A streaming body may never end, so skip it.
       if (!shape.requestStream) await body.finish().catch(() => undefined);
       if (error instanceof JsonError) return errorResponse({ code: Status.INVALID_ARGUMENT, details: error.message });
-      return errorResponse(clientStatusOf(error, request.signal));
+      return errorResponse(explained(clientStatusOf(error, request.signal), caller.connection));
     }
   };
 }
@@ -95,7 +103,7 @@ async function handleStream(calls: LocalCalls, call: Call): Promise<HttpResponse
     return { status: 200, headers, body: toLines([response], responses, call) };
   } catch (error) {
     body.release();
-    const status = clientStatusOf(error, caller.signal);
+    const status = explained(clientStatusOf(error, caller.signal), caller.connection);
     return { status: httpStatusOf(status), headers, body: errorLine(status) };
   }
 }
@@ -129,7 +137,7 @@ async function* toLines(
   } catch (error) {
     // No error can follow half a message, so the transport must abort the response.
     if (isWithinLine) throw error;
-    yield errorLine(clientStatusOf(error, caller.signal));
+    yield errorLine(explained(clientStatusOf(error, caller.signal), caller.connection));
   } finally {
     body.release();
     await responses.return();

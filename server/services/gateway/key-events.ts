@@ -14,7 +14,7 @@ import { chargeText } from "../held-response.ts";
 import type { HttpCallers } from "../http-callers.ts";
 import { filler, type LocalCaller, type LocalCalls } from "../local-calls.ts";
 import { LocalStore } from "../local-store.ts";
-import { clientStatusOf, errorResponse } from "./gateway-status.ts";
+import { clientStatusOf, errorResponse, explained } from "./gateway-status.ts";
 
 export interface KeyEventsOptions {
   readonly calls: LocalCalls;
@@ -53,8 +53,9 @@ export function createKeyEvents(options: KeyEventsOptions): HttpHandler {
     if (subscription === undefined) return textResponse(400, usage);
     const { signal } = request;
     const authorization = request.headers.get("authorization");
+    const client = options.callers.callerOf(request);
     try {
-      const caller = await options.basicAuth.resolve(options.callers.callerOf(request), authorization);
+      const caller = await options.basicAuth.resolve(client, authorization);
       const events = streamEvents(options, subscription, { ...caller, heldCopies });
       // Wait for the first event, so that an early failure can still set the HTTP status.
       const first = await events.next();
@@ -63,7 +64,7 @@ export function createKeyEvents(options: KeyEventsOptions): HttpHandler {
       const status = clientStatusOf(error, signal);
       // Make the next request authenticate again.
       if (status.code === Status.UNAUTHENTICATED) options.basicAuth.invalidate(authorization);
-      const response = errorResponse(status);
+      const response = errorResponse(explained(status, client.connection));
       // The challenge header makes browsers prompt for credentials.
       if (isUnknownCaller(status)) return { ...response, status: 401, headers: { ...response.headers, ...challenge } };
       return response;

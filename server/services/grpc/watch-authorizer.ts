@@ -12,6 +12,7 @@ import type { CallContext } from "../../transport/call-context.ts";
 import type { Access } from "../auth/access.ts";
 import { AccessError } from "../auth/access-error.ts";
 import type { Caller } from "../auth/caller.ts";
+import { withCertificateRemedy } from "../auth/http-identity.ts";
 import { denialTextOf } from "./errors.ts";
 import type { Interceptor } from "./interceptor.ts";
 
@@ -61,7 +62,7 @@ export class WatchAuthorizer {
     const { user, peer } = this.#context;
     const event = { outcome: "denied", user: user && loggedText(user), address: peer, error: reason };
     this.#logger.log("debug", "denied a watch", { audit: "Watch/Watch", ...event, ...describeRange(range) });
-    return reason;
+    return withCertificateRemedy(reason, this.#context.connection);
   }
 
   #authorize(caller: Caller, { range, wantsPrevious }: WatcherOptions): undefined {

@@ -59,6 +59,6 @@ export function toV2Error(error: unknown): unknown {
 }
 
 /** Returns whether `error` is an authentication or authorization failure. */
-export function isDenied(error: unknown): boolean {
+export function isDenied(error: unknown): error is ServerError {
   return error instanceof ServerError && (error.code === Status.PERMISSION_DENIED || isUnknownCaller(error));
 }

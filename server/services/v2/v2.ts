@@ -18,6 +18,7 @@ import type { Random } from "../../lib/random.ts";
 import { nextTurn } from "../../lib/sleep.ts";
 import type { HttpHandler, HttpRequest, HttpResponse } from "../../transport/http/http-handler.ts";
 import { plainText } from "../../transport/http/http-handler.ts";
+import { certificateRemedyOf } from "../auth/http-identity.ts";
 import { type BasicAuth, challenge } from "../basic-auth.ts";
 import { isOverLimit } from "../grpc/errors.ts";
 import { chargeText, HeldResponse, type HeldResponseOptions } from "../held-response.ts";
@@ -58,8 +59,9 @@ export function createV2(options: V2Options): HttpHandler {
   return async (request) => {
     const [, , resource = "", ...rest] = (request.target.split("?", 1)[0] as string).split("/");
     const authorization = request.headers.get("authorization");
+    const client = callers.callerOf(request);
     try {
-      const caller = await basicAuth.resolve(callers.callerOf(request), authorization);
+      const caller = await basicAuth.resolve(client, authorization);
       if (resource === "keys")
         return await keys.handle(callers.withGuardedBody(request, caller), rest.join("/"), caller);
       const response = await clusterEndpoint(
@@ -73,7 +75,8 @@ export function createV2(options: V2Options): HttpHandler {
     } catch (error) {
       if (!isDenied(error)) return toFailure(error, {});
       basicAuth.invalidate(authorization);
-      return { status: 401, headers: { "content-type": "application/json", ...challenge }, body: deniedText };
+      const body = deniedText(certificateRemedyOf(error.details, client.connection));
+      return { status: 401, headers: { "content-type": "application/json", ...challenge }, body };
     }
   };
 }
@@ -180,7 +183,7 @@ class KeysHandler {
       }
     } catch (error) {
       // The HTTP status has already been sent, so report the error in the body.
-      if (isDenied(error)) yield deniedText;
+      if (isDenied(error)) yield deniedText();
       else yield toFailure(error, {}).body as string;
     } finally {
       this.#waits--;
@@ -226,7 +229,7 @@ function kindOf({ method, isRefresh, isRecursive }: KeysRequest): RequestKind {
   return method === "DELETE" && !isRecursive ? "release" : "write";
 }
 
-const deniedText = `${JSON.stringify({ message: "Insufficient credentials" })}\n`;
+const deniedText = (cause?: string): string => `${JSON.stringify({ message: "Insufficient credentials", cause })}\n`;
 
 /** Converts a service error to a v2 error response. Rethrows any other error. */
 function toFailure(error: unknown, headers: { readonly [name: string]: string }): HttpResponse {
