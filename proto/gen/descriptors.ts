@@ -497,6 +497,13 @@ export const messageShapes: { readonly [message: string]: readonly FieldShape[] 
   "quoratepb.CertificateStoredResponse": [
     {"name":"header","jsonName":"header","number":1,"type":"etcdserverpb.ResponseHeader"},
   ],
+  "quoratepb.CertificateMarkRequest": [
+    {"name":"certificate","jsonName":"certificate","number":1,"type":"string"},
+  ],
+  "quoratepb.CertificateMarkResponse": [
+    {"name":"header","jsonName":"header","number":1,"type":"etcdserverpb.ResponseHeader"},
+    {"name":"certificate","jsonName":"certificate","number":2,"type":"string"},
+  ],
   "quoratepb.CertificateRecordRequest": [
     {"name":"user","jsonName":"user","number":1,"type":"string"},
     {"name":"serial_number","jsonName":"serialNumber","number":2,"type":"string"},
@@ -942,6 +949,7 @@ export const methodShapes: { readonly [path: string]: MethodShape } = {
   "/quoratepb.LeaseBinding/Bind": {"request":"quoratepb.BindRequest","response":"quoratepb.BindResponse","requestStream":true,"responseStream":true},
   "/quoratepb.Certificates/CertificateRenew": {"request":"quoratepb.CertificateRenewRequest","response":"quoratepb.CertificateRenewResponse","requestStream":false,"responseStream":false},
   "/quoratepb.Certificates/CertificateStored": {"request":"quoratepb.CertificateStoredRequest","response":"quoratepb.CertificateStoredResponse","requestStream":false,"responseStream":false},
+  "/quoratepb.Certificates/CertificateMark": {"request":"quoratepb.CertificateMarkRequest","response":"quoratepb.CertificateMarkResponse","requestStream":false,"responseStream":false},
   "/quoratepb.Certificates/CertificateRecord": {"request":"quoratepb.CertificateRecordRequest","response":"quoratepb.CertificateRecordResponse","requestStream":false,"responseStream":false},
   "/quoratepb.Certificates/CertificateList": {"request":"quoratepb.CertificateListRequest","response":"quoratepb.CertificateListResponse","requestStream":false,"responseStream":false},
   "/quoratepb.Certificates/CertificateRevoke": {"request":"quoratepb.CertificateRevokeRequest","response":"quoratepb.CertificateRevokeResponse","requestStream":false,"responseStream":false},

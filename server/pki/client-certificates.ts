@@ -13,7 +13,7 @@ import { certificateNames } from "../transport/tls/certificate.ts";
 import { caHashOf } from "./pki-dir.ts";
 import { parseSetting, revokedFromMs } from "./revocation.ts";
 import { propose } from "./token-store.ts";
-import { type Authority, signLeaf } from "./x509.ts";
+import { type Authority, type LeafProfile, signLeaf } from "./x509.ts";
 
 export interface CertificateRecord {
   readonly user: string;
@@ -171,7 +171,7 @@ export function parseRenewable(
 }
 
 /**
- * Returns a certificate with the same key, user and lifetime, or the reason for refusing one. The request needs no proof
+ * Returns a certificate with the same key, user, mark and lifetime, or the reason for refusing one. The request needs no proof
  * of the key, because the result is of use only to the key's holder.
  */
 export async function renewCertificate(
@@ -184,7 +184,28 @@ export async function renewCertificate(
   // The SDK asks after half of the lifetime. The margin is for its clock.
   if (expiryMsOf(current) - nowMs > (ttlMs * 2) / 3)
     return "less than a third of its lifetime has passed; check the clocks";
-  const firstIssuedMs = firstIssuedMsOf(current.serialNumber);
-  const profile = { unit: renewableUnit(ttlMs), commonName: user, hosts: [], ttlMs, firstIssuedMs };
+  return new X509Certificate(await signLeaf(authority, current.publicKey, profileOf(current, user, ttlMs), nowMs));
+}
+
+/** Returns a copy of a certificate that has the mark for the HTTP APIs and the same expiry, or the reason for refusing one. */
+export async function markCertificate(
+  authority: Authority,
+  current: X509Certificate,
+  { user, ttlMs }: { readonly user: string; readonly ttlMs: number },
+  nowMs: number,
+): Promise<X509Certificate | string> {
+  const leftMs = expiryMsOf(current) - nowMs;
+  if (leftMs <= 0) return "it has expired";
+  const profile = { ...profileOf(current, user, ttlMs), hasHttpMark: true, ttlMs: leftMs };
   return new X509Certificate(await signLeaf(authority, current.publicKey, profile, nowMs));
 }
+
+/** Revocations name the key or the time of the first issue, so they cover every certificate with this profile. */
+const profileOf = (current: X509Certificate, user: string, ttlMs: number): LeafProfile => ({
+  unit: renewableUnit(ttlMs),
+  commonName: user,
+  hasHttpMark: certificateNames(current).hasHttpMark === true,
+  hosts: [],
+  ttlMs,
+  firstIssuedMs: firstIssuedMsOf(current.serialNumber),
+});

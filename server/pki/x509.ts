@@ -2,6 +2,7 @@
 
 import { type KeyObject, randomBytes, X509Certificate } from "node:crypto";
 import { isIP } from "node:net";
+import { httpMarkUnit } from "../transport/tls/certificate.ts";
 import { algorithm, dayMs, generateKeys, library, signingKeyOf, spkiOf } from "../transport/tls/x509-library.ts";
 
 /** A CA that can sign. */
@@ -15,6 +16,8 @@ export interface LeafProfile {
   readonly unit: string;
   /** The RBAC user. Absent in the certificates of members, so that they authenticate as no user. */
   readonly commonName?: string;
+  /** Adds {@link httpMarkUnit}. It follows `unit`, which earlier releases expect directly after the organization. */
+  readonly hasHttpMark?: boolean;
   /** Host names and canonical IP addresses. A certificate without any is valid only for clients. */
   readonly hosts: readonly string[];
   /** Makes a certificate with hosts valid only for clients, too. */
@@ -95,7 +98,7 @@ async function signAuthority(
 export async function signLeaf(
   authority: Authority,
   publicKey: KeyObject,
-  { unit, commonName, hosts, isClientOnly = hosts.length === 0, ttlMs, firstIssuedMs }: LeafProfile,
+  { unit, commonName, hasHttpMark, hosts, isClientOnly = hosts.length === 0, ttlMs, firstIssuedMs }: LeafProfile,
   nowMs: number,
 ): Promise<string> {
   const x509 = await library();
@@ -104,9 +107,10 @@ export async function signLeaf(
   const { clientAuth, serverAuth } = x509.ExtendedKeyUsage;
   // The object form takes the name literally, whereas a string would be parsed for escapes and hexadecimal values.
   const user = commonName === undefined ? [] : [{ CN: [{ utf8String: commonName }] }];
+  const mark = hasHttpMark === true ? [{ OU: [httpMarkUnit] }] : [];
   const certificate = await x509.X509CertificateGenerator.create({
     serialNumber: timedSerialNumber(firstIssuedMs ?? nowMs),
-    subject: new x509.Name([{ O: ["Quorate"] }, { OU: [unit] }, ...user]),
+    subject: new x509.Name([{ O: ["Quorate"] }, { OU: [unit] }, ...mark, ...user]),
     issuer: issuer.subjectName,
     notBefore: startOf(authority.certificate, nowMs),
     notAfter: new Date(nowMs + ttlMs),

@@ -45,6 +45,19 @@ export interface CertificateStoredResponse {
   header: ResponseHeader | undefined;
 }
 
+export interface CertificateMarkRequest {
+  /** In PEM. */
+  certificate: string;
+}
+
+export interface CertificateMarkResponse {
+  header:
+    | ResponseHeader
+    | undefined;
+  /** In PEM. It has the same key, user, issuer and expiry. */
+  certificate: string;
+}
+
 export interface CertificateRecordRequest {
   user: string;
   /** Hexadecimal. */
@@ -410,6 +423,130 @@ export const CertificateStoredResponse: MessageFns<CertificateStoredResponse> = 
     message.header = (object.header !== undefined && object.header !== null)
       ? ResponseHeader.fromPartial(object.header)
       : undefined;
+    return message;
+  },
+};
+
+function createBaseCertificateMarkRequest(): CertificateMarkRequest {
+  return { certificate: "" };
+}
+
+export const CertificateMarkRequest: MessageFns<CertificateMarkRequest> = {
+  encode(message: CertificateMarkRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.certificate !== "") {
+      writer.uint32(10).string(message.certificate);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): CertificateMarkRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseCertificateMarkRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.certificate = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<CertificateMarkRequest>): CertificateMarkRequest {
+    return CertificateMarkRequest.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<CertificateMarkRequest>): CertificateMarkRequest {
+    const message = createBaseCertificateMarkRequest();
+    message.certificate = object.certificate ?? "";
+    return message;
+  },
+};
+
+function createBaseCertificateMarkResponse(): CertificateMarkResponse {
+  return { header: undefined, certificate: "" };
+}
+
+export const CertificateMarkResponse: MessageFns<CertificateMarkResponse> = {
+  encode(message: CertificateMarkResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.header !== undefined) {
+      ResponseHeader.encode(message.header, writer.uint32(10).fork()).join();
+    }
+    if (message.certificate !== "") {
+      writer.uint32(18).string(message.certificate);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): CertificateMarkResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseCertificateMarkResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.header = ResponseHeader.decode(reader, reader.uint32());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.certificate = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<CertificateMarkResponse>): CertificateMarkResponse {
+    return CertificateMarkResponse.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<CertificateMarkResponse>): CertificateMarkResponse {
+    const message = createBaseCertificateMarkResponse();
+    message.header = (object.header !== undefined && object.header !== null)
+      ? ResponseHeader.fromPartial(object.header)
+      : undefined;
+    message.certificate = object.certificate ?? "";
     return message;
   },
 };
@@ -1264,6 +1401,15 @@ export const CertificatesDefinition = {
       responseStream: false,
       options: {},
     },
+    /** Returns a copy of a renewable certificate that also identifies its user on the HTTP APIs. It has the same requirements. */
+    certificateMark: {
+      name: "CertificateMark",
+      requestType: CertificateMarkRequest as typeof CertificateMarkRequest,
+      requestStream: false,
+      responseType: CertificateMarkResponse as typeof CertificateMarkResponse,
+      responseStream: false,
+      options: {},
+    },
     /** Records a certificate that was issued from a PKI directory. Requires the root role, like the methods below. */
     certificateRecord: {
       name: "CertificateRecord",
@@ -1313,6 +1459,11 @@ export interface CertificatesServiceImplementation<CallContextExt = {}> {
     request: CertificateStoredRequest,
     context: CallContext & CallContextExt,
   ): Promise<DeepPartial<CertificateStoredResponse>>;
+  /** Returns a copy of a renewable certificate that also identifies its user on the HTTP APIs. It has the same requirements. */
+  certificateMark(
+    request: CertificateMarkRequest,
+    context: CallContext & CallContextExt,
+  ): Promise<DeepPartial<CertificateMarkResponse>>;
   /** Records a certificate that was issued from a PKI directory. Requires the root role, like the methods below. */
   certificateRecord(
     request: CertificateRecordRequest,
@@ -1345,6 +1496,11 @@ export interface CertificatesClient<CallOptionsExt = {}> {
     request: DeepPartial<CertificateStoredRequest>,
     options?: CallOptions & CallOptionsExt,
   ): Promise<CertificateStoredResponse>;
+  /** Returns a copy of a renewable certificate that also identifies its user on the HTTP APIs. It has the same requirements. */
+  certificateMark(
+    request: DeepPartial<CertificateMarkRequest>,
+    options?: CallOptions & CallOptionsExt,
+  ): Promise<CertificateMarkResponse>;
   /** Records a certificate that was issued from a PKI directory. Requires the root role, like the methods below. */
   certificateRecord(
     request: DeepPartial<CertificateRecordRequest>,

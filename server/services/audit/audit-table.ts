@@ -41,6 +41,7 @@ const auditTable: { readonly [P in RpcPath]: AuditCategory } = {
 
   "/quoratepb.Certificates/CertificateRenew": "admin",
   "/quoratepb.Certificates/CertificateStored": "admin",
+  "/quoratepb.Certificates/CertificateMark": "admin",
   "/quoratepb.Certificates/CertificateRecord": "admin",
   "/quoratepb.Certificates/CertificateList": "read",
   "/quoratepb.Certificates/CertificateRevoke": "admin",

@@ -1,6 +1,10 @@
-// The requests with which a client renews its certificate: CertificateRenew and CertificateStored.
+// The requests with which a client renews its certificate or has it marked: CertificateRenew, CertificateStored and CertificateMark.
 import { ServerError, Status } from "nice-grpc-common";
-import type { CertificateRenewRequest, CertificateStoredRequest } from "../../../proto/gen/quoratepb/certificate.ts";
+import type {
+  CertificateMarkRequest,
+  CertificateRenewRequest,
+  CertificateStoredRequest,
+} from "../../../proto/gen/quoratepb/certificate.ts";
 import { expiryMsOf } from "../../../sdk/internal/renewable-certificate.ts";
 import type { Replica } from "../../core/replica/replica.ts";
 import { systemUser } from "../../core/state/auth/auth-command.ts";
@@ -11,6 +15,7 @@ import {
   findRenewal,
   hasLostRenewal,
   listCertificates,
+  markCertificate,
   maxCertificateBytes,
   parseRenewable,
   recordCertificate,
@@ -44,6 +49,7 @@ async function verify(
   { certificate: pem, fileId }: CertificateStoredRequest,
   { user, address }: Renewer,
   action: string,
+  { allowsRotation = false }: { readonly allowsRotation?: boolean } = {},
 ) {
   if (pki === undefined) throw refusal(action, "the cluster does not manage its certificates");
   if (pem.length > maxCertificateBytes) throw refusal(action, "it is too large");
@@ -52,7 +58,7 @@ async function verify(
   await replica.readBarrier();
   if (replica.machine.auth.user(nameOfText(user)) === undefined) throw refusal(action, "its user does not exist");
   // A thief of the old CA keys can connect as any user until the rotation is complete.
-  if (pki.tokenAuthority().isRotating) throw refusal(action, "the CAs are being replaced");
+  if (!allowsRotation && pki.tokenAuthority().isRotating) throw refusal(action, "the CAs are being replaced");
   const authority = pki.dir.authority("client");
   const parsed = parseRenewable(authority, pem, user);
   if (typeof parsed === "string") throw refusal(action, parsed);
@@ -84,6 +90,26 @@ export async function renew(options: CertificateOptions, request: CertificateRen
   };
   logger.log("info", "renewed a client certificate", { audit: "certificate.renew", ...fields });
   return { certificate: renewed.toString(), ca: authority.certificate.toString() };
+}
+
+/**
+ * The copy needs no record, because it expires and is revoked with the original. It is granted during a rotation, when
+ * clients must get new files: it has the original's issuer, so it gives a thief of the old CA keys nothing from the new CA.
+ */
+export async function mark(
+  options: CertificateOptions,
+  { certificate }: CertificateMarkRequest,
+  renewer: Renewer,
+): Promise<string> {
+  const { user, address } = renewer;
+  const action = "mark the certificate for the HTTP APIs";
+  const request = { certificate, fileId: "" };
+  const { current, ttlMs, authority } = await verify(options, request, renewer, action, { allowsRotation: true });
+  const marked = await markCertificate(authority, current, { user, ttlMs }, options.clock.wallMs());
+  if (typeof marked === "string") throw refusal(action, marked);
+  const fields = { user, serialNumber: marked.serialNumber, originalSerialNumber: current.serialNumber, address };
+  options.logger.log("info", "marked a client certificate for the HTTP APIs", { audit: "certificate.mark", ...fields });
+  return marked.toString();
 }
 
 /** The client may have no record yet, because another process that shares its file has renewed the certificate. */

@@ -1,4 +1,4 @@
-// The Certificates service: renews, records and revokes client certificates, and stores the encrypted CAs for snapshots.
+// The Certificates service: renews, marks, records and revokes client certificates, and stores the encrypted CAs for snapshots.
 
 import { ServerError, Status } from "nice-grpc-common";
 import { type CertificateInfo, CertificatesDefinition } from "../../../proto/gen/quoratepb/certificate.ts";
@@ -17,7 +17,7 @@ import { minIssuedMsOf } from "../../pki/revocation.ts";
 import { propose } from "../../pki/token-store.ts";
 import { addressOf, type CallContext } from "../../transport/call-context.ts";
 import { type BoundService, bindService } from "./bound-service.ts";
-import { type CertificateOptions, type Renewer, recordStored, refusal, renew } from "./certificate-renewal.ts";
+import { type CertificateOptions, mark, type Renewer, recordStored, refusal, renew } from "./certificate-renewal.ts";
 import { revokeCertificates } from "./certificate-revocation.ts";
 import type { ServiceOptions } from "./service-options.ts";
 
@@ -46,6 +46,10 @@ export function createCertificateService(options: ServiceOptions & CertificateOp
     certificateStored: interceptor.unary(path("CertificateStored"), async (request, context) => {
       await asRenewer(context, (renewer) => recordStored(options, request, renewer));
       return { header: header.fields(0) };
+    }),
+    certificateMark: interceptor.unary(path("CertificateMark"), async (request, context) => {
+      const certificate = await asRenewer(context, (renewer) => mark(options, request, renewer));
+      return { header: header.fields(0), certificate };
     }),
     certificateRecord: interceptor.unary(path("CertificateRecord"), async (request, _context, caller) => {
       const { user, serialNumber, expiresMs, isRenewable } = request;

@@ -291,6 +291,7 @@ export const rowsTestedElsewhere: readonly RpcPath[] = [
   // In test/server/pki/applications.test.ts.
   "/quoratepb.Certificates/CertificateRenew",
   "/quoratepb.Certificates/CertificateStored",
+  "/quoratepb.Certificates/CertificateMark",
   "/quoratepb.Certificates/CertificateRecord",
   "/quoratepb.Certificates/CertificateList",
   "/quoratepb.Certificates/CertificateRevoke",
