@@ -91,7 +91,8 @@ const create: Command = {
     "Its credentials go into one file; set QUORATECTL_CONTEXT to its path. With managed certificates, run the command on a " +
     "member: the file then has a new certificate, which the SDK renews. Otherwise it has a password. Running the command again " +
     "replaces the permissions; earlier credentials stay valid. It asks before it takes a permission away or shares keys with " +
-    "another application. For a new file only, run `app reissue`.\n\n" +
+    "another application. For a new file only, run `app reissue`. For Python, Go and other etcd clients, convert the file " +
+    "with `cert export`.\n\n" +
     "Example: quorate app create shop --calls billing,search --config releases/shop --values jobs/nightly",
   flags: [
     flag.list("calls", "Services that it resolves or calls"),

@@ -1,4 +1,5 @@
-// `cert issue|list|revoke|status|create-recovery-key|create-ca|rotate-ca`. Except for `list` and `revoke`, they work on the PKI directory of a member.
+// `cert issue|export|list|revoke|status|create-recovery-key|create-ca|rotate-ca`. Except for `export`, `list` and `revoke`,
+// they work on the PKI directory of a member.
 
 import { existsSync } from "node:fs";
 import { join } from "node:path";
@@ -34,6 +35,7 @@ import {
 import { pkiDirOf, readEndpoints } from "../credentials/local-credentials.ts";
 import { readCertificateFile, revocationFlags, revoke } from "../credentials/revocation.ts";
 import { lines, print, table, timeOf } from "../printers/report.ts";
+import { exportCommand } from "./cert-export.ts";
 
 function openDir(path: string | undefined): PkiDir {
   const dir = path === undefined ? undefined : new PkiDir(path);
@@ -261,4 +263,13 @@ const rotateCa: Command = {
   }),
 };
 
-export const commands: readonly Command[] = [issue, list, revokeCommand, status, recoveryKey, createCa, rotateCa];
+export const commands: readonly Command[] = [
+  issue,
+  exportCommand,
+  list,
+  revokeCommand,
+  status,
+  recoveryKey,
+  createCa,
+  rotateCa,
+];

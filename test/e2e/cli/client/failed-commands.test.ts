@@ -101,6 +101,7 @@ const samples: { readonly [command: string]: Sample | readonly Sample[] } = {
   "role grant-permission": { args: "r$N read k", prepare: role },
   "role revoke-permission": { args: "r$N k", prepare: [...role, "role grant-permission r$N read k"] },
   "cert issue": { args: "u$N" },
+  "cert export": { args: "a$N.context.json out", prepare: app },
   "cert revoke": { args: "u$N-cert/cert.pem", prepare: ["cert issue u$N"] },
   "cert create-recovery-key": { args: "--yes" },
   "cert create-ca": { args: "cas" },
@@ -254,7 +255,7 @@ async function prepare(sample: Sample): Promise<(text: string) => string> {
 
 for (const command of await loadCommands(commandTable)) {
   const { name } = command;
-  if (readOnly.test(name) || longRunning.test(name)) continue;
+  if ((readOnly.test(name) && !(name in samples)) || longRunning.test(name)) continue;
   test(`${name} changes nothing if it fails`, async (t) => {
     const problems: string[] = [];
     for (const sample of [samples[name] ?? assert.fail("add a sample for this command")].flat()) {
