@@ -1,12 +1,13 @@
 // Obtains the certificate that `cert export` writes: that of a context, renewed if it is due, with the mark for the HTTP APIs.
 import { randomInt, X509Certificate } from "node:crypto";
-import { setTimeout as sleep } from "node:timers/promises";
 import { CertificatesDefinition } from "../../../proto/gen/quoratepb/certificate.ts";
 import { method } from "../../../sdk/call/methods.ts";
 import { type Context, withContextPath } from "../../../sdk/context.ts";
 import { type Client, connect, QuorateError } from "../../../sdk/index.ts";
 import { expiryMsOf, renewalTtlMsOf } from "../../../sdk/internal/renewable-certificate.ts";
 import { readTls } from "../../../sdk/internal.ts";
+import { sleep } from "../../lib/sleep.ts";
+import { systemClock } from "../../lib/system/system-clock.ts";
 import { certificateNames } from "../../transport/tls/certificate.ts";
 import { CommandError } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";
@@ -63,7 +64,7 @@ async function requestMark(
   client: Client,
   original: X509Certificate,
 ): Promise<X509Certificate> {
-  const deadlineMs = performance.now() + context.flags.durationMs("command-timeout");
+  const deadlineMs = systemClock.nowMs() + context.flags.durationMs("command-timeout");
   for (;;) {
     try {
       const response = await client.raw.call(certificateMark, { certificate: original.toString() });
@@ -72,9 +73,9 @@ async function requestMark(
       const code = cause instanceof QuorateError ? cause.code : undefined;
       if (code === "UNIMPLEMENTED") throw markFailure("the member is of an earlier release; upgrade all members");
       if (code !== "RESOURCE_EXHAUSTED") throw cause;
-      if (performance.now() >= deadlineMs) throw markFailure(`${(cause as Error).message}; run this command again`);
+      if (systemClock.nowMs() >= deadlineMs) throw markFailure(`${(cause as Error).message}; run this command again`);
     }
-    await sleep(randomInt(maxRetryDelayMs));
+    await sleep(systemClock, randomInt(maxRetryDelayMs));
   }
 }
 
