@@ -20,11 +20,13 @@ export type ProgramName =
   | "etcdctl 3.5"
   | "etcdutl"
   | "git"
+  | "go"
   | "h2load"
   | "h2spec"
   | "haproxy"
   | "nginx"
   | "openssl"
+  | "python3"
   | "script"
   | "ss"
   | "unshare";
