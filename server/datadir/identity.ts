@@ -10,7 +10,7 @@ import {
   initialFeatureVersion,
   supportedFeatureVersions,
 } from "../core/state/feature-version.ts";
-import { readCheckedJson, writeCheckedJson } from "../lib/checked-json.ts";
+import { CorruptFileError, readCheckedJson, writeCheckedJson } from "../lib/checked-json.ts";
 import type { Disk } from "../lib/disk.ts";
 import type { RunningCluster } from "../peers/fetch-cluster.ts";
 
@@ -75,7 +75,7 @@ export const unfinishedName = "member.restoring";
 
 /**
  * The storage schema version: the layout of the data directory. It is checked before the store is opened, and an
- * unknown version is rejected.
+ * unknown version is rejected. bootstrap/schema-migration.ts converts version 1.
  */
 export const currentFormat = 2;
 
@@ -252,6 +252,26 @@ function readIdentity(disk: Disk, path: string): StoredIdentity {
 export function wasRestored(disk: Disk, dir: string): boolean {
   const { clusterId, initialMembers } = readIdentity(disk, join(dir, fileName));
   return initialMembers.length > 0 && clusterId !== clusterIdOf(initialMembers.map(({ id }) => id));
+}
+
+/** Returns the storage schema version. Undefined if `identity.json` is missing or corrupt, which {@link loadIdentity} handles. */
+export function storedFormat(disk: Disk, dir: string): number | undefined {
+  if (!hasIdentity(disk, dir)) return undefined;
+  try {
+    return (readCheckedJson(disk, join(dir, fileName)) as IdentityFile).format;
+  } catch (error) {
+    if (error instanceof CorruptFileError) return undefined;
+    throw error;
+  }
+}
+
+/**
+ * Durably records the current storage schema version, so that older builds fail to start. It always writes the file,
+ * because an earlier call may have ended between the rename and the fsync.
+ */
+export function raiseFormat(disk: Disk, dir: string): Promise<void> {
+  const path = join(dir, fileName);
+  return writeCheckedJson(disk, dir, path, { ...readCheckedJson(disk, path), format: currentFormat });
 }
 
 /** Durably raises the feature version of the data directory, so that builds that do not support it fail to start. */

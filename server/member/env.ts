@@ -20,7 +20,7 @@ export interface Env {
   /** Whether the member has the process to itself, so that process memory and GC metrics describe the member. */
   readonly hasOwnProcess: boolean;
   /**
-   * Creates, fsyncs and locks the member's directories.
+   * Creates, fsyncs and locks the member's directories, and migrates an earlier storage schema.
    *
    * @throws StartError, DataDirLockedError
    */
@@ -55,6 +55,6 @@ export interface DirLockHooks {
   readonly logger: Logger;
   /** Called if another process takes over a directory lock. */
   readonly onLost: (error: Error) => void;
-  /** Registers a function that releases a lock. */
+  /** Registers a function that releases a lock, or ends work that needs it. */
   readonly onOpened: (close: () => Promise<void>) => void;
 }

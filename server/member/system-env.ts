@@ -1,6 +1,7 @@
 // The production environment of a member: system clock, real file system and LMDB.
 
 import { join } from "node:path";
+import { migrateSchema } from "../bootstrap/schema-migration.ts";
 import { checkRow } from "../core/state/row-checks.ts";
 import {
   currentGeneration,
@@ -36,6 +37,14 @@ export const systemEnv: Env = {
       const lock = await lockDir(own, { clock, logger, onLost });
       onOpened(() => lock.release());
     }
+    const closed = new AbortController();
+    const migration = migrateSchema(dir, logger.child("storage"), closed.signal);
+    // A canceled start must not release the lock while the migration writes. The start itself reports a failure.
+    onOpened(async () => {
+      closed.abort();
+      await Promise.allSettled([migration]);
+    });
+    await migration;
     return { dir, walDir, spoolDir: join(dir, "snapshots") };
   },
   async openStore(dir, metrics, logger) {

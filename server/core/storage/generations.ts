@@ -4,6 +4,7 @@
 //   store/gen-1/data.mdb                superseded once gen-2 exists
 //   store/gen-2.tmp/data.mdb            incomplete; never opened as a store
 //   store/load-1.tmp/data.mdb           a snapshot that is being loaded; moved into a generation once it is accepted
+//   store/data.mdb, store/2/data.mdb    storage schema 1; opened only read-only, to be copied into gen-1
 
 import { readdirSync, statSync } from "node:fs";
 import { mkdir, rm } from "node:fs/promises";
@@ -15,6 +16,9 @@ import { StorageError } from "./backend.ts";
 const generationName = /^gen-(\d+)$/;
 const incompleteName = /^gen-\d+\.tmp$/;
 const stagingName = /^load-\d+\.tmp$/;
+/** In storage schema 1, a defragmented store is in the directory with the highest number. */
+const schema1DirName = /^(\d+)$/;
+const schema1OtherName = /^(\d+-half|data\.mdb|lock\.mdb)$/;
 
 /** The directory in which a snapshot is loaded. A defragmentation may run at the same time. */
 export const stagingDirOf = (storeDir: string, id: number): string => join(storeDir, `load-${id}.tmp`);
@@ -29,8 +33,18 @@ export const currentGeneration = (storeDir: string): string =>
   join(storeDir, `gen-${Math.max(1, highest(storeDir, generationName))}`);
 
 /** A crash during the first start can leave an empty file, which does not count. */
-export const storeExists = (storeDir: string): boolean =>
-  (statSync(join(currentGeneration(storeDir), "data.mdb"), { throwIfNoEntry: false })?.size ?? 0) > 0;
+const hasDataFile = (dir: string): boolean =>
+  (statSync(join(dir, "data.mdb"), { throwIfNoEntry: false })?.size ?? 0) > 0;
+
+export const storeExists = (storeDir: string): boolean => hasDataFile(currentGeneration(storeDir));
+
+/** The directory of the store of storage schema 1, unless there is none or a generation has superseded it. */
+export function findSchema1Store(storeDir: string): string | undefined {
+  if (highest(storeDir, generationName) > 0) return undefined;
+  const number = highest(storeDir, schema1DirName);
+  const dir = number === 0 ? storeDir : join(storeDir, String(number));
+  return hasDataFile(dir) ? dir : undefined;
+}
 
 /**
  * Writes and commits the next generation.
@@ -72,12 +86,12 @@ async function stageGeneration(storeDir: string, write: (dir: string) => Promise
 }
 
 /**
- * Removes superseded generations and incomplete copies. The caller has checked that the current generation
- * matches the WAL: otherwise an older store may be the only one with every acknowledged write.
+ * Removes superseded generations, stores of storage schema 1 and incomplete copies. The caller has checked that the
+ * current generation matches the WAL: otherwise an older store may be the only one with every acknowledged write.
  */
 export async function removeObsoleteGenerations(storeDir: string): Promise<void> {
   const current = currentGeneration(storeDir);
-  const patterns = [generationName, incompleteName, stagingName];
+  const patterns = [generationName, incompleteName, stagingName, schema1DirName, schema1OtherName];
   await removeEntries(storeDir, (name) => join(storeDir, name) !== current && patterns.some((p) => p.test(name)));
 }
 

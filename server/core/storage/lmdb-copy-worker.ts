@@ -2,6 +2,7 @@
 
 import { join } from "node:path";
 import { parentPort, workerData } from "node:worker_threads";
+import { silentLogger } from "../../lib/logger.ts";
 import { fsyncAfterDsync, systemDisk } from "../../lib/system/system-disk.ts";
 import { StorageError, type StorageErrorCode } from "./backend.ts";
 import { checkFreeSpace, reserveBytesFor } from "./free-space.ts";
@@ -21,6 +22,8 @@ export interface CopyWorkerData {
   readonly sourceDir: string;
   /** An empty directory. */
   readonly targetDir: string;
+  /** Set for a source that lmdb 3.x wrote. A source that this process has open already must be opened writable. */
+  readonly isReadOnly?: boolean;
   /** Shared memory; a non-zero first element stops the copy after the current transaction. */
   readonly aborted: Int32Array;
 }
@@ -41,7 +44,7 @@ const progressIntervalMs = 5000;
 /** Appending fills each page completely, and fails for a key that is out of order. */
 const append = { append: true };
 
-const { sourceDir, targetDir, aborted } = workerData as CopyWorkerData;
+const { sourceDir, targetDir, isReadOnly = false, aborted } = workerData as CopyWorkerData;
 const post = (message: CopyMessage): void => parentPort?.postMessage(message);
 const freeBytes = (): number => systemDisk.freeBytes(targetDir);
 
@@ -91,7 +94,7 @@ async function main(): Promise<void> {
   let source: LmdbEnvironment | undefined;
   let target: LmdbEnvironment | undefined;
   try {
-    source = openLmdbEnvironment(sourceDir);
+    source = openLmdbEnvironment(sourceDir, silentLogger, isReadOnly);
     const { inUse } = sizeOf(source);
     checkFreeSpace(targetDir, inUse + reserveBytesFor(inUse), "the copy");
     target = openLmdbEnvironment(targetDir);

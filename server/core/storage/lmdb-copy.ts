@@ -1,5 +1,5 @@
-// Copies a store row by row on a worker thread, for defragmentation. The library's own compacting copy is
-// not usable in this version; see decision 6 of DESIGN.md.
+// Copies a store row by row on a worker thread, for defragmentation and migration. The library's own compacting
+// copy is not usable in this version; see decision 6 of DESIGN.md.
 import { once } from "node:events";
 import type { Logger } from "../../lib/logger.ts";
 import { startThread } from "../../lib/system/system-thread.ts";

@@ -101,16 +101,17 @@ export function openRoot(
 }
 
 /**
- * Opens the store in `dir`, creating it and any missing table.
+ * Opens the store in `dir`, creating it and any missing table unless `readOnly` is set.
  * @throws StorageError
  */
-export function openLmdbEnvironment(dir: string, logger = silentLogger): LmdbEnvironment {
+export function openLmdbEnvironment(dir: string, logger = silentLogger, readOnly = false): LmdbEnvironment {
   let root: LmdbEnvironment["root"] | undefined;
   try {
     const rootOptions = {
       path: dir,
       // By default, a path with an extension names a file instead of a directory.
       noSubdir: false,
+      readOnly,
       encoding: "binary",
       keyEncoder,
       maxDbs: tableNames.length + 1,
@@ -121,7 +122,9 @@ export function openLmdbEnvironment(dir: string, logger = silentLogger): LmdbEnv
     root = openRoot(rootOptions, logger);
     allocateReadBuffer(root);
     // One transaction, or each new table would cost its own fsync.
-    const tables = root.transactionSync(openTables.bind(undefined, root), synchronousCommit);
+    const tables = readOnly
+      ? openTables(root)
+      : root.transactionSync(openTables.bind(undefined, root), synchronousCommit);
     return { root, tables };
   } catch (cause) {
     // Closes at once, since there are no asynchronous writes to wait for.
@@ -134,6 +137,9 @@ function openTables(root: LmdbEnvironment["root"]): LmdbEnvironment["tables"] {
   // The library reads `keyEncoder`, although its type declarations omit it.
   const options = { encoding: "binary", keyEncoder } as DatabaseOptions;
   const entries = tableNames.map((name) => [name, root.openDB({ ...options, name })]);
+  // Only a read-only environment leaves a table missing.
+  const missing = entries.find(([, table]) => table === undefined);
+  if (missing !== undefined) throw new StorageError("corrupt", `the store lacks the table ${missing[0]}`);
   // The root database has one row per table. A table with a corrupt name would look empty, and a copy would drop its
   // rows.
   if (rowCountOf(root) !== entries.length) throw new StorageError("corrupt", "the store contains an unknown table");
