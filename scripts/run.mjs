@@ -5,6 +5,7 @@ import { spawnSync } from "node:child_process";
 const programs = {
   tool: {
     "fault-pairs": "robustness/sim/fault-pairs/main.js",
+    fixture: "robustness/upgrade/write-fixture-main.js",
     h2spec: "server/transport/h2spec/main.js",
     interop: "compat/interop/main.js",
     package: "e2e/package/main.js",
