@@ -4,7 +4,7 @@
 export const lineAt = (text: string, offset: number): number => text.slice(0, offset).split("\n").length;
 
 /** A string, a literal, the start of a comment, or any other character. */
-const jsonToken = /"(?:[^"\\\n]|\\.)*"|-?\d[\d.eE+-]*|true|false|null|\/[/*]|\S/g;
+const jsonToken = /"[^"\\\n]*(?:\\.[^"\\\n]*)*"|-?\d[\d.eE+-]*|true|false|null|\/[/*]|\S/g;
 
 /** Describes the first error in a text that `JSON.parse` rejects. */
 export function describeJsonError(text: string): string {

@@ -12,6 +12,8 @@ export const commandSections: { readonly [title: string]: CommandTable<Command> 
     ["txn", () => import("../commands/txn.ts")],
     ["watch", () => import("../commands/watch.ts")],
     ["lease", () => import("../commands/lease.ts")],
+    ["export", () => import("../commands/export.ts")],
+    ["import", () => import("../commands/import.ts")],
     ["undo", () => import("../commands/undo.ts")],
   ]),
   "Coordination, services and configuration": new Map([

@@ -1,20 +1,24 @@
 // API routes for exporting and importing keys.
 
 import { z } from "zod";
-import { bytesCodec, type Client } from "../../../../sdk/index.ts";
-import { type ByteString, byteStringFrom } from "../../../lib/byte-string.ts";
+import { ApiError } from "../http/api-error.ts";
 import type { RequestContext, Route } from "../http/routes.ts";
 import { revisionSchema, validate } from "../http/validate.ts";
 import { keyOf } from "../keys/key-id.ts";
-import { rangeOf, spanOf } from "../keys/key-span.ts";
 import type { ImportResponse, TransferFormat } from "../shared/transfer.ts";
-import { readEntries, writeEnd, writeEntry } from "../transfer/entries.ts";
+import { type Entries, readEntries } from "../transfer/entries.ts";
+import { InvalidFileError } from "../transfer/entry.ts";
+import { exportKeys } from "../transfer/export-keys.ts";
 import { importKeys } from "../transfer/import-keys.ts";
 
 const types = { jsonl: "application/x-ndjson", yaml: "application/yaml" } as const;
 
 const formatSchema = z.object({ format: z.enum(["jsonl", "yaml"]) });
-const importSchema = formatSchema.extend({ text: z.string(), withLeased: z.boolean().default(false) });
+const importSchema = formatSchema.extend({
+  text: z.string(),
+  firstLine: z.int().positive().default(1),
+  withLeased: z.boolean().default(false),
+});
 const applySchema = z.object({ revision: revisionSchema });
 
 export const transferRoutes: readonly Route[] = [
@@ -27,7 +31,7 @@ export const transferRoutes: readonly Route[] = [
       return {
         name: `${prefix.replace(/^\/|\/$/g, "").slice(0, 100) || "keys"}.${format}`,
         type: types[format],
-        chunks: exportKeys(client, prefix, format, signal),
+        chunks: exportKeys(client, prefix, format, { call: { signal } }),
       };
     },
   },
@@ -36,34 +40,20 @@ export const transferRoutes: readonly Route[] = [
 ];
 
 async function handleImport({ client, body, signal }: RequestContext, isApply: boolean): Promise<ImportResponse> {
-  const { format, text, withLeased } = validate(importSchema, body);
+  const { format, text, firstLine, withLeased } = validate(importSchema, body);
   const until = isApply ? { until: validate(applySchema, body).revision } : {};
-  const { entries, end } = readEntries(text, format);
-  const result = await importKeys(client, entries, { withLeased, ...until, signal });
+  const { entries, end } = readChunk(text, format, firstLine);
+  const result = await importKeys(client, entries, { withLeased, ...until, call: { signal } });
   return { ...result, ...(end === undefined ? {} : { end }) };
 }
 
-// Exports all keys under a prefix at a single revision.
-
-const chunkLength = 64 * 1024;
-
-async function* exportKeys(
-  client: Client,
-  prefix: ByteString,
-  format: TransferFormat,
-  signal: AbortSignal,
-): AsyncGenerator<string> {
-  let chunk = "";
-  let keys = 0;
-  for await (const { keyBytes, value, leaseId } of client.kv.scan(rangeOf(spanOf(prefix)), {
-    codec: bytesCodec,
-    signal,
-  })) {
-    keys += 1;
-    chunk += writeEntry({ key: byteStringFrom(keyBytes), value, isLeased: leaseId !== 0n }, format);
-    if (chunk.length < chunkLength) continue;
-    yield chunk;
-    chunk = "";
+function readChunk(text: string, format: TransferFormat, firstLine: number): Entries {
+  try {
+    return readEntries(text, format, firstLine);
+  } catch (error) {
+    if (!(error instanceof InvalidFileError)) throw error;
+    const isArray = format === "jsonl" && firstLine === 1 && text.trimStart().startsWith("[");
+    const cause = isArray ? "it is a JSON array; for an export of Consul, use `quorate import`" : error.message;
+    throw new ApiError("INVALID", `invalid import file: ${cause}`);
   }
-  yield chunk + writeEnd(keys, format);
 }

@@ -6,6 +6,8 @@ export type TransferFormat = "jsonl" | "yaml";
 export interface ImportRequest {
   readonly format: TransferFormat;
   readonly text: string;
+  /** The line of the file at which `text` starts, for error messages. Default: 1. */
+  readonly firstLine?: number;
   /** Whether to import keys that had a lease when exported. New keys are created without a lease and never expire. */
   readonly withLeased: boolean;
 }

@@ -1,19 +1,23 @@
 // The export file format: one JSON line or YAML list item per key. Binary data is stored in `keyBase64` and
 // `valueBase64`.
 
-import { formatYaml, parseYaml, visit } from "../../../../recipes/config/yaml.ts";
-import { type ByteString, byteStringFrom, bytesOf } from "../../../lib/byte-string.ts";
-import { isObject, type JsonFields, parseLimitedJson } from "../../../lib/json-fields.ts";
+import { describeYamlMistake } from "../../../../recipes/config/document-errors.ts";
+import { formatYaml, isSeq, parseYaml, visit } from "../../../../recipes/config/yaml.ts";
+import { byteStringFrom, bytesOf } from "../../../lib/byte-string.ts";
+import { isObject, type JsonFields } from "../../../lib/json-fields.ts";
 import { storedValue } from "../../diagnostics/index.ts";
-import { ApiError } from "../http/api-error.ts";
 import type { TransferFormat } from "../shared/transfer.ts";
-
-export interface Entry {
-  readonly key: ByteString;
-  readonly value: Uint8Array;
-  /** True if the key was attached to a lease when it was exported. */
-  readonly isLeased: boolean;
-}
+import {
+  base64Field,
+  checkKeys,
+  type Entry,
+  InvalidFileError,
+  knownFields,
+  problemFrom,
+  readAt,
+  readJson,
+  textField,
+} from "./entry.ts";
 
 export function writeEntry({ key, value, isLeased }: Entry, format: TransferFormat): string {
   const fields = {
@@ -33,76 +37,96 @@ function written(name: string, bytes: Uint8Array): JsonFields {
 export const writeEnd = (keys: number, format: TransferFormat): string =>
   format === "jsonl" ? `${JSON.stringify({ end: keys })}\n` : `- end: ${keys}\n`;
 
-const invalidFile = (cause: string): ApiError => new ApiError("INVALID", `invalid import file: ${cause}`);
-
 export interface Entries {
   readonly entries: readonly Entry[];
   /** Key count from the trailer, if present. */
   readonly end: number | undefined;
 }
 
-/** Parses a chunk of an import file. The chunk must contain only complete entries. */
-export function readEntries(text: string, format: TransferFormat): Entries {
-  const all = format === "jsonl" ? readLines(text) : readYaml(text);
-  const entries = new Map<ByteString, Entry>();
+/** An entry or the trailer, and the line where it starts. */
+interface Item {
+  readonly line: number;
+  readonly value: unknown;
+}
+
+/**
+ * Parses a chunk of an import file. The chunk must contain only complete entries.
+ *
+ * @param firstLine The line of the file at which the chunk starts.
+ * @throws InvalidFileError
+ */
+export function readEntries(text: string, format: TransferFormat, firstLine = 1): Entries {
+  const entries: Entry[] = [];
   let end: number | undefined;
-  for (const fields of all) {
-    if (fields["end"] !== undefined && Object.keys(fields).length === 1) end = Number(fields["end"]);
-    else {
-      const entry = toEntry(fields);
-      // If a key appears twice, the last entry wins.
-      entries.set(entry.key, entry);
-    }
-  }
-  return { entries: [...entries.values()], end };
-}
-
-function readLines(text: string): readonly JsonFields[] {
-  return text
-    .split("\n")
-    .filter((line) => line.trim() !== "")
-    .map((line) => {
-      try {
-        return fieldsOf(parseLimitedJson(line));
-      } catch (error) {
-        if (error instanceof ApiError) throw error;
-        if (error instanceof TypeError) throw invalidFile(error.message);
-        throw invalidFile(`malformed JSON line: ${line.slice(0, 200)}`);
-      }
+  for (const { line, value } of format === "jsonl" ? readLines(text, firstLine) : readYaml(text, firstLine)) {
+    readAt(`line ${line}`, () => {
+      // Files that were joined have several trailers.
+      if (isObject(value) && "end" in value) end = (end ?? 0) + toCount(value);
+      else entries.push(toEntry(value));
     });
+  }
+  checkKeys(entries);
+  return { entries, end };
 }
 
-function readYaml(text: string): readonly JsonFields[] {
-  // The limit of the request body bounds the size: one entry may hold the largest value. The failsafe schema parses every
-  // scalar as a string, so values such as 1.10 are preserved.
-  const parsed = parseYaml(text, { schema: "failsafe", maxBytes: Number.POSITIVE_INFINITY });
-  if ("problem" in parsed) throw invalidFile(parsed.problem);
-  visit(parsed.document, {
+function* readLines(text: string, firstLine: number): Generator<Item> {
+  for (const [index, json] of text.split("\n").entries()) {
+    const line = firstLine + index;
+    if (json.trim() !== "") yield { line, value: readJson(json, line) };
+  }
+}
+
+/** The parser needs many times the memory of its text. */
+const maxYamlChunkBytes = 16 * 1024 * 1024;
+
+function* readYaml(text: string, firstLine: number): Generator<Item> {
+  // The failsafe schema parses every scalar as a string, so values such as 1.10 are preserved.
+  const parsed = parseYaml(text, { schema: "failsafe", maxBytes: maxYamlChunkBytes });
+  if ("problem" in parsed) throw problemFrom(firstLine, parsed.problem);
+  const { document } = parsed;
+  visit(document, {
     // A few aliases of a large value would exhaust memory.
     Alias() {
-      throw invalidFile("YAML aliases (*name) are not supported");
+      throw new InvalidFileError("YAML aliases (*name) are not supported");
+    },
+    Scalar(role, scalar) {
+      const mistake = role === "value" ? describeYamlMistake(text, scalar, false) : undefined;
+      if (mistake !== undefined) throw problemFrom(firstLine, mistake);
     },
   });
-  const list: unknown = parsed.document.toJS();
-  if (list === null) return [];
-  if (!Array.isArray(list)) throw invalidFile('expected a list of entries with "key" and "value" fields');
-  return list.map(fieldsOf);
+  if (!isSeq(document.contents)) {
+    if (!document.toJS()) return;
+    throw new InvalidFileError('expected a list of entries with "key" and "value" fields');
+  }
+  let [line, countedTo] = [firstLine, 0];
+  for (const item of document.contents.items) {
+    for (; countedTo < item.range[0]; countedTo++) if (text[countedTo] === "\n") line++;
+    yield { line, value: item.toJSON() };
+  }
 }
 
-function fieldsOf(value: unknown): JsonFields {
-  if (isObject(value)) return value;
-  throw invalidFile(`expected an entry with "key" and "value" fields, got ${JSON.stringify(value)?.slice(0, 200)}`);
+function toCount(trailer: JsonFields): number {
+  const count = String(knownFields(trailer, ["end"])["end"]);
+  if (/^\d+$/.test(count)) return Number(count);
+  throw new InvalidFileError('"end" is not a number of keys');
 }
 
-function toEntry(fields: JsonFields): Entry {
-  const key = byteStringFrom(readBytes(fields, "key"));
-  if (key === "") throw invalidFile("an entry has an empty key");
-  return { key, value: readBytes(fields, "value"), isLeased: fields["leased"] !== undefined };
+function toEntry(value: unknown): Entry {
+  if (isObject(value) && ("flags" in value || "header" in value))
+    throw new InvalidFileError("it is an export of Consul or etcdctl; use `quorate import` without --format");
+  const fields = knownFields(value, ["key", "value", "keyBase64", "valueBase64", "leased"]);
+  const { leased } = fields;
+  if (leased !== undefined && leased !== "yes") throw new InvalidFileError('"leased" is not "yes"; remove it');
+  return {
+    key: byteStringFrom(readBytes(fields, "key")),
+    value: readBytes(fields, "value"),
+    isLeased: leased === "yes",
+  };
 }
 
 function readBytes(fields: JsonFields, name: string): Uint8Array {
-  const [text, base64] = [fields[name], fields[`${name}Base64`]];
-  if (typeof text === "string") return Buffer.from(text, "utf8");
-  if (typeof base64 === "string") return Buffer.from(base64, "base64");
-  throw invalidFile(`expected a string field "${name}", got ${JSON.stringify(fields).slice(0, 200)}`);
+  const encoded = `${name}Base64`;
+  if (!(encoded in fields)) return textField(fields, name);
+  if (name in fields) throw new InvalidFileError(`both "${name}" and "${encoded}" are set; remove one of the two`);
+  return base64Field(fields, encoded);
 }

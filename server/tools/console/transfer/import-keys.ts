@@ -1,11 +1,19 @@
 // Imports keys in small transactions so that other clients are not blocked. Each transaction is conditional on its keys
 // being unchanged since the preview.
-import { bytesCodec, type Client, type Compare, compare, type KeyInfo, op } from "../../../../sdk/index.ts";
+import {
+  bytesCodec,
+  type CallOptions,
+  type Client,
+  type Compare,
+  compare,
+  type KeyInfo,
+  op,
+} from "../../../../sdk/index.ts";
 import { bytesOf } from "../../../lib/byte-string.ts";
 import { batchesOf } from "../../../lib/collections/batches.ts";
 import { named } from "../keys/key-id.ts";
 import type { ImportKind, ImportResponse } from "../shared/transfer.ts";
-import type { Entry } from "./entries.ts";
+import type { Entry } from "./entry.ts";
 
 /** By default a transaction is limited to 128 operations, including nested ones, and 1.5 MiB. */
 const batchLimits = { maxItems: 60, maxBytes: 512 * 1024 };
@@ -17,7 +25,10 @@ export interface ImportOptions {
   readonly withLeased: boolean;
   /** Write new and changed keys, except those modified after this revision. If omitted, only compare (dry run). */
   readonly until?: number;
-  readonly signal: AbortSignal;
+  /** Applies to each request. */
+  readonly call: CallOptions;
+  /** Receives the number of entries that are done. */
+  readonly onProgress?: (entries: number) => void;
 }
 
 interface Compared {
@@ -43,9 +54,9 @@ export async function importKeys(
       counts[kind] += 1;
       if (kind !== "same" && examples.length < maxExamples) examples.push({ ...named(entry.key), kind });
     }
+    options.onProgress?.(Object.values(counts).reduce((sum, count) => sum + count));
   }
-  if (!Number.isFinite(revision))
-    revision = Number((await client.maintenance.status({ signal: options.signal })).header.revision);
+  if (!Number.isFinite(revision)) revision = Number((await client.maintenance.status(options.call)).header.revision);
   return { revision, counts, examples };
 }
 
@@ -55,9 +66,9 @@ interface BatchResult {
 }
 
 async function importBatch(client: Client, batch: readonly Entry[], options: ImportOptions): Promise<BatchResult> {
-  const { until, signal } = options;
+  const { until, call } = options;
   for (let attempt = 1; ; attempt++) {
-    const result = await compareBatch(client, batch, until, signal);
+    const result = await compareBatch(client, batch, until, call);
     if (until === undefined) return result;
     const changing = result.compared.filter(({ kind }) => kind === "new" || kind === "different");
     if (changing.length === 0) return result;
@@ -71,7 +82,7 @@ async function importBatch(client: Client, batch: readonly Entry[], options: Imp
       .txn()
       .if(...unchanged)
       .then(...puts)
-      .commit({ signal });
+      .commit(call);
     if (succeeded) return result;
     if (attempt === maxAttempts) return { ...result, compared: result.compared.map(asNewer) };
   }
@@ -84,7 +95,7 @@ async function compareBatch(
   client: Client,
   batch: readonly Entry[],
   until: number | undefined,
-  signal: AbortSignal,
+  call: CallOptions,
 ): Promise<BatchResult> {
   const comparisons = batch.map(({ key, value }) => {
     const name = bytesOf(key);
@@ -94,7 +105,7 @@ async function compareBatch(
   const { responses, revision } = await client
     .txn()
     .then(...comparisons)
-    .commit({ signal });
+    .commit(call);
   const compared = batch.map((entry, index): Compared => {
     const { succeeded, responses: found } = responses[index]!;
     if (succeeded) return { entry, kind: "same", modRevision: 0n };

@@ -42,6 +42,7 @@ const samples: { readonly [command: string]: Sample | readonly Sample[] } = {
   "lease grant": { args: "1000" },
   "lease revoke": { args: "$ID", prepare: ["lease grant 1000"] },
   "lease keep-alive": { args: "$ID --once", prepare: ["lease grant 1000"], mayNotChange: true },
+  import: { args: "--add-prefix=i$N/", input: '{"key":"k","value":"v"}\n{"end":1}\n' },
   undo: { args: "--prefix=u$N --to=$BEFORE --from=$AFTER --yes", prepare: ["put u$N v"] },
   lock: [{ args: "l$N" }, { args: "l$N -- true" }],
   elect: { args: "e$N me" },
@@ -128,7 +129,7 @@ const samples: { readonly [command: string]: Sample | readonly Sample[] } = {
 };
 
 const readOnly =
-  /^(get|watch|doctor|endpoint|top|history|explain|hashkv|completion|options|version)\b| (list|get|show|status|diff|history|export|timetolive|validate|keygen|generate|xds-bootstrap)$/;
+  /^(get|watch|export|doctor|endpoint|top|history|explain|hashkv|completion|options|version)\b| (list|get|show|status|diff|history|export|timetolive|validate|keygen|generate|xds-bootstrap)$/;
 /** Servers and services, which have tests of their own. */
 const longRunning = /^(init|install|uninstall|make-mirror|console|registry serve|gateway start|grpc-proxy start)$/;
 

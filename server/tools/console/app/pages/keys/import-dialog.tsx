@@ -118,10 +118,12 @@ function useUpload() {
     const { signal } = (running.current = new AbortController());
     const format: TransferFormat = /\.ya?ml$/i.test(given.name) ? "yaml" : "jsonl";
     let report = blank;
+    let firstLine = 1;
     show(report);
     try {
       for await (const { text: part, progress } of readChunks(given, format === "yaml" ? "- " : "")) {
-        const response = await post<ImportResponse>(path, { format, text: part, ...options }, { signal });
+        const response = await post<ImportResponse>(path, { format, text: part, firstLine, ...options }, { signal });
+        firstLine += part.split("\n").length - 1;
         report = sum(report, response, progress);
         show(report);
       }
