@@ -16,8 +16,7 @@ export interface YamlOptions {
 
 /** A problem names a line and never quotes the text, which may contain secrets. */
 export type ParsedYaml =
-  | { readonly document: Document.Parsed }
-  | { readonly problem: string; readonly isExcess: boolean };
+  { readonly document: Document.Parsed } | { readonly problem: string; readonly isExcess: boolean };
 
 /** Parses a document whose aliases all resolve, and which is within the limits even when they are expanded. */
 export function parseYaml(text: string, options: YamlOptions = {}): ParsedYaml {
@@ -58,9 +57,11 @@ export function formatYaml(value: unknown): string {
   // The package changes a line that has only white space, both in a block and in its own double-quoted form. So text
   // with white space at its start or at the end of a line is written as in JSON.
   visit(document, {
-    Scalar(_, node) {
-      if (typeof node.value === "string" && /^\s|[ \t]$|[ \t]\n|[\r\uFEFF]/.test(node.value))
-        node.type = "QUOTE_DOUBLE";
+    Scalar(role, node) {
+      if (typeof node.value !== "string") return;
+      // Unquoted, this would make a document look like a `.env` file, which the readers refuse.
+      const isLikeVariable = role !== "value" && node.value.includes("=");
+      if (isLikeVariable || /^\s|[ \t]$|[ \t]\n|[\r\uFEFF]/.test(node.value)) node.type = "QUOTE_DOUBLE";
     },
   });
   return document.toString({ lineWidth: 0, doubleQuotedAsJSON: true });

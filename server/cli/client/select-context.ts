@@ -1,6 +1,6 @@
 // Chooses the context of a command, and turns it into defaults of the global flags.
 
-import { existsSync, readFileSync } from "node:fs";
+import { existsSync } from "node:fs";
 import { join } from "node:path";
 import {
   type Context,
@@ -13,6 +13,7 @@ import {
 import { badArguments } from "./command-error.ts";
 import type { Environment, FlagValues } from "./flag-values.ts";
 import { variablesOf } from "./global-flags.ts";
+import { readTextFile } from "./read-input.ts";
 import { isDestructive, scopeOf } from "./scope.ts";
 
 export interface Selection {
@@ -36,7 +37,7 @@ export function currentFileOf(environment: Environment): string | undefined {
 /** Returns the name of the current context; empty if there is none. */
 export function currentContextOf(environment: Environment): string {
   const file = currentFileOf(environment);
-  return file !== undefined && existsSync(file) ? readFileSync(file, "utf8").trim() : "";
+  return file !== undefined && existsSync(file) ? readTextFile(file).trim() : "";
 }
 
 /** Returns how the user wrote a flag that is set: as the flag, or as its variable. */

@@ -109,7 +109,7 @@ const maxWords = 1000;
 /** @throws CommandError for an unclosed quote, an invalid escape sequence, or too many words. */
 export function splitWords(line: string): string[] {
   const words: string[] = [];
-  for (let at = 0; at < line.length; ) {
+  for (let at = 0; at < line.length;) {
     if (separator.test(line[at]!)) {
       at += 1;
       continue;

@@ -13,7 +13,7 @@ import type { Permission } from "../../core/state/auth/user-role-codec.ts";
 import { byteStringFrom, endOfPrefix } from "../../lib/byte-string.ts";
 import type { Clock, Timer } from "../../lib/clock.ts";
 import type { Logger } from "../../lib/logger.ts";
-import { parseSizeBytes, splitList } from "../../lib/user-input.ts";
+import { parseSizeBytes, splitList, variableText } from "../../lib/user-input.ts";
 import { hostsOfUrls } from "../../pki/pki-dir.ts";
 import { caFileOf, leafFileOf } from "../../pki/pki-paths.ts";
 import type { SidecarUser } from "../../pki/sidecar-user.ts";
@@ -184,10 +184,12 @@ const hasRegistry = (table: SettingsTable): boolean =>
  * credentials. It reads the registry and the SkyDNS records; only the health checker writes, and only to the registry.
  */
 export function sidecarUserOf(table: SettingsTable, environment: Environment): SidecarUser | undefined {
-  const hasCredentials = ["user", "auth-jwt-token"].flatMap(variablesOf).some((name) => environment[name]);
+  const hasCredentials = ["user", "auth-jwt-token"]
+    .flatMap(variablesOf)
+    .some((name) => variableText(environment[name]));
   if (!hasRegistry(table) || hasCredentials) return undefined;
-  const served = table.setting("registry-namespace")?.text ?? environment["QUORATECTL_NAMESPACE"] ?? "";
-  const setting = table.setting("service-prefix")?.text ?? (environment["QUORATECTL_SERVICE_PREFIX"] || undefined);
+  const served = table.setting("registry-namespace")?.text ?? variableText(environment["QUORATECTL_NAMESPACE"]) ?? "";
+  const setting = table.setting("service-prefix")?.text ?? variableText(environment["QUORATECTL_SERVICE_PREFIX"]);
   const prefix = served + parseServicePrefix(setting);
   // The name must fit in a certificate.
   const label = /^[\w./-]{0,40}$/.test(prefix)

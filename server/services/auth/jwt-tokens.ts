@@ -5,6 +5,7 @@ import { errors, jwtVerify, SignJWT } from "jose";
 import type { AuthState } from "../../core/state/auth/authorize.ts";
 import { nameOfText, textOfName, type User } from "../../core/state/auth/user-role-codec.ts";
 import type { Clock } from "../../lib/clock.ts";
+import { decodeLossily } from "../../lib/user-input.ts";
 import { AccessError } from "./access-error.ts";
 import { AuthenticatedUser, type Caller } from "./caller.ts";
 import type { JwtSignMethod } from "./jwt-sign-methods.ts";
@@ -112,9 +113,9 @@ function readKeys({ signMethod, privateKey, publicKey }: JwtKeys): { signing: Ke
     if (privateKey === undefined || privateKey.length === 0) throw new Error(`${signMethod} requires priv-key`);
     return { signing: privateKey, verifying: privateKey };
   }
-  const signing = privateKey && createPrivateKey(Buffer.from(privateKey));
+  const signing = privateKey && createPrivateKey(decodeLossily(privateKey));
   const derived = signing && createPublicKey(signing);
-  const verifying = publicKey === undefined ? derived : createPublicKey(Buffer.from(publicKey));
+  const verifying = publicKey === undefined ? derived : createPublicKey(decodeLossily(publicKey));
   if (verifying === undefined) throw new Error(`${signMethod} requires pub-key or priv-key`);
   if (derived !== undefined && !derived.equals(verifying)) throw new Error("pub-key does not match priv-key");
   const types = keyTypes[signMethod.slice(0, 2)] ?? [];

@@ -2,6 +2,7 @@
 
 import { X509Certificate } from "node:crypto";
 import ipaddr from "ipaddr.js";
+import { decodeLossily } from "../../lib/user-input.ts";
 import type { ClientCertificate } from "../call-context.ts";
 
 /** The organizational unit that makes a certificate identify its user on the HTTP APIs. */
@@ -56,7 +57,7 @@ export const issuerKey = (values: readonly string[]): string =>
 
 /** Returns the PEM blocks whose label matches the pattern `label`, or the whole file if it is DER. */
 export function pemBlocks(file: Buffer, label: string): Buffer[] {
-  const text = file.toString("latin1");
+  const text = decodeLossily(file);
   if (!text.includes("-----BEGIN ")) return file.length === 0 ? [] : [file];
   const pattern = new RegExp(`-----BEGIN ${label}-----([^-]+)-----END ${label}-----`, "g");
   return [...text.matchAll(pattern)].map((match) => Buffer.from(match[1]!, "base64"));

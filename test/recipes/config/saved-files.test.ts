@@ -131,17 +131,17 @@ test("a configuration that is printed as YAML reads back exactly", async () => {
     { minKeys: 1, maxKeys: 2 },
   );
   await fc.assert(
-    fc.asyncProperty(tree, async (values) => {
+    fc.property(tree, async (values) => {
       assert.equal(JSON.stringify(await parseConfigDocument(formatYaml(values))), JSON.stringify(values));
     }),
-    { numRuns, examples: [[{ a: "a\r\nb\n \nc" }]] },
+    { numRuns, examples: [[{ a: "a\r\nb\n \nc" }], [{ "no=": "", "": "" }]] },
   );
 });
 
 for (const format of ["jsonl", "yaml"] as const) {
-  test(`an export as ${format} reads back exactly`, () => {
+  test(`an export as ${format} reads back exactly`, async () => {
     const bytes = fc.oneof({ arbitrary: awkward, weight: 9 }, fc.uint8Array()).map((content) => Buffer.from(content));
-    fc.assert(
+    await fc.assert(
       fc.property(
         bytes.filter(({ length }) => length > 0),
         bytes,

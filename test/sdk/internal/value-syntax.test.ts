@@ -13,7 +13,7 @@ const padding = fc.constantFrom("", " ", "\t", "\r", "\n", "\r\n", "\u00a0", "\u
 const globals = globalFlags.map(({ name }) => name);
 const flagsOf = (variables: Record<string, string>) => new FlagValues(globalFlags, new Map(), variables, globals);
 
-test("an endpoint has the port that was written", () => {
+test("an endpoint has the port that was written", async () => {
   const endpoint = fc.record({
     before: padding,
     scheme: fc.constantFrom("", "http://", "https://", "HTTPS://"),
@@ -22,7 +22,7 @@ test("an endpoint has the port that was written", () => {
     path: fc.constantFrom("", "/", "/?", "#", "/."),
     after: padding,
   });
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(endpoint, { minLength: 1, maxLength: 3 }), fc.boolean(), (parts, hasFinalComma) => {
       const texts = parts.map(
         (part) => `${part.before}${part.scheme}${part.host}:${part.port}${part.path}${part.after}`,

@@ -57,8 +57,7 @@ test("a file that starts etcd means the same here", requires("etcd"), async (t) 
       );
       assert.deepEqual([name, preVote, maxRequestBytes, maxLearners], logged, text);
     } finally {
-      etcd.kill("SIGKILL");
-      await etcd.closed;
+      await etcd.kill("SIGKILL");
     }
   }
 });
