@@ -178,7 +178,14 @@ async function buildClient() {
 }
 
 async function buildTestServer() {
-  await bundle(testingEntry, testServerBundle, { packages: "external", plugins: [testServerPlugin] });
+  // This ES module is needed at load time, so it is bundled.
+  const alias = { "@exodus/bytes": "./node_modules/@exodus/bytes" };
+  await bundle(testingEntry, testServerBundle, {
+    packages: "external",
+    alias,
+    absWorkingDir: root,
+    plugins: [testServerPlugin],
+  });
   writeFileSync(join(testingDir, "package.json"), '{ "type": "commonjs" }\n');
 }
 

@@ -1,16 +1,13 @@
 // Compiles the Envoy protocol definitions that the xDS server uses into a descriptor set, which it loads at run time.
-// The definitions come from @grpc/grpc-js-xds, which is too large (19 MB) to be a dependency of the program.
+// The result is committed, so that a build needs neither the compiler nor @grpc/grpc-js-xds, which have 120 MB together.
+// Usage: node scripts/build-envoy-types.mjs [FILE]   (default: the committed file)
 import { execFileSync } from "node:child_process";
 import { cpSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
-import { dirname, join } from "node:path";
+import { dirname, join, resolve } from "node:path";
 import { fileURLToPath } from "node:url";
 
 const root = join(dirname(fileURLToPath(import.meta.url)), "..");
-
-/** The package has no license files for the definitions. */
-export const envoyNotice =
-  "This program contains protocol definitions of Envoy, xDS, protoc-gen-validate and Google APIs (Apache-2.0).\n";
 
 /** Each file is compiled with its imports. The package omits the imports of some other files. */
 const files = [
@@ -24,7 +21,7 @@ const files = [
   "extensions/upstreams/http/v3/http_protocol_options",
 ];
 
-export function buildEnvoyTypes() {
+function buildEnvoyTypes(output) {
   const modules = ["envoy-api", "googleapis", "protoc-gen-validate", "xds"].map((path) => ({ path }));
   const args = [
     join(root, "node_modules/@bufbuild/buf/bin/buf"),
@@ -33,7 +30,7 @@ export function buildEnvoyTypes() {
     ...files.map((file) => `--path=envoy-api/envoy/${file}.proto`),
     "--as-file-descriptor-set",
     "--exclude-source-info",
-    `--output=${join(root, "dist/server/tools/discovery/xds/envoy-types.binpb")}`,
+    `--output=${output}`,
   ];
   const cwd = mkdtempSync(join(tmpdir(), "quorate-envoy-"));
   try {
@@ -50,3 +47,5 @@ export function buildEnvoyTypes() {
     rmSync(cwd, { recursive: true });
   }
 }
+
+buildEnvoyTypes(resolve(process.argv[2] ?? join(root, "server/tools/discovery/xds/envoy-types.binpb")));

@@ -17,8 +17,7 @@ import { basename, dirname, join, resolve } from "node:path";
 import { fileURLToPath } from "node:url";
 import { varintTerms } from "./build-commonjs.mjs";
 import { bundleConsole } from "./build-console.mjs";
-import { envoyNotice } from "./build-envoy-types.mjs";
-import { bundle, bundleProgram, licenseNotice } from "./build-program.mjs";
+import { bundle, bundleProgram, envoyNotice, licenseNotice } from "./build-program.mjs";
 
 /** The release of Node.js that the executable contains. `nodeSha256` pins bin/node, which the lockfile does not cover. */
 const nodeVersion = "26.15.0";

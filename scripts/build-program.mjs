@@ -1,22 +1,26 @@
 // Builds dist/bin, the `quorate` program, from the compiled modules. Resolving and loading 500 modules one by one is slow,
 // and so is compiling one script that contains them all. The program is therefore split into chunks at each `import()`.
 // The chunks are CommonJS, which program-main.cjs can load from a code cache.
-import { chmodSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { chmodSync, cpSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { basename, dirname, join, relative, sep } from "node:path";
 import { fileURLToPath } from "node:url";
-import { envoyNotice } from "./build-envoy-types.mjs";
 
 const root = join(dirname(fileURLToPath(import.meta.url)), "..");
 const target = join(root, "dist", "bin");
 
+const envoyTypes = "server/tools/discovery/xds/envoy-types.binpb";
+/** The source of those definitions, @grpc/grpc-js-xds, has no license files for them. */
+export const envoyNotice =
+  "This program contains protocol definitions of Envoy, xDS, protoc-gen-validate and Google APIs (Apache-2.0).\n";
+
 /** Packages that are bundled with their dependencies; all others are required from node_modules. */
 const bundled = [
   // Most starts load these.
-  /^(@bufbuild\/protobuf|@grpc\/grpc-js|ipaddr\.js|nice-grpc(-common)?|prom-client|string-width|yargs)($|\/)/,
+  /^(@bufbuild\/protobuf|@exodus\/bytes|@grpc\/grpc-js|ipaddr\.js|nice-grpc(-common)?|prom-client|string-width|yargs)($|\/)/,
   // A member may first need this one after the package has been replaced.
   /^reflect-metadata$/,
   // Node.js cannot require these ES modules if `--no-experimental-require-module` is set.
-  /^(@inquirer\/password|@peculiar\/x509|agent-base|https?-proxy-agent|jose)($|\/)/,
+  /^(@hono\/node-server|@inquirer\/password|@peculiar\/x509|agent-base|cross-spawn|hono|https?-proxy-agent|jose)($|\/)/,
 ];
 
 const isOwn = (path) => path.startsWith(join(root, "dist", sep));
@@ -30,12 +34,13 @@ const programPlugin = (isExternal) => ({
     // grpc-js loads it only for channelz and ORCA, which the program does not use. It is as large as grpc-js itself.
     build.onResolve({ filter: /^@grpc\/proto-loader$/ }, ({ path }) => ({ path, external: true }));
     // yargs imports it at once, but needs it only for help. Its Unicode patterns take longer to compile than all of yargs.
-    build.onResolve({ filter: /^string-width$/ }, ({ path, kind, resolveDir }) =>
-      kind === "import-statement" ? { path: join(relative(root, resolveDir), path), namespace: "lazy" } : undefined,
+    // All importers get our version, because yargs would add three copies of older ones.
+    build.onResolve({ filter: /^string-width$/ }, ({ path, kind }) =>
+      kind === "import-statement" ? { path, namespace: "lazy" } : undefined,
     );
     build.onLoad({ filter: /./, namespace: "lazy" }, ({ path }) => ({
-      contents: `export default (...args) => require("${basename(path)}").default(...args);`,
-      resolveDir: join(root, dirname(path)),
+      contents: `export default (...args) => require("${path}").default(...args);`,
+      resolveDir: root,
     }));
     // Worker scripts and assets are found relative to the module's original location.
     build.onLoad({ filter: /\.js$/ }, ({ path }) => {
@@ -184,6 +189,7 @@ export async function buildProgram() {
   );
   rmSync(target, { recursive: true, force: true });
   mkdirSync(target);
+  cpSync(join(root, envoyTypes), join(root, "dist", envoyTypes));
   for (const [name, script] of Object.entries(scripts)) writeFileSync(join(target, name), script);
   writeFileSync(join(target, "package.json"), '{ "type": "commonjs" }\n');
   writeFileSync(join(target, "NOTICE"), `${licenseNotice(files)}\n${envoyNotice}`);

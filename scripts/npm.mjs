@@ -14,3 +14,17 @@ export function npmCommand(args) {
     throw new Error(`failed to find npm: ${script} does not exist; use "npm run" to run this script`);
   return [execPath, [script, ...args]];
 }
+
+/** Overrides the options that npm passes down from the command that runs a script, such as `install --global` or `pack --dry-run`. */
+export const ownNpmOptions = (dir) => [
+  `--prefix=${dir}`,
+  "--no-global",
+  "--location=project",
+  "--no-dry-run",
+  "--no-install-links",
+  "--package-lock",
+  "--no-package-lock-only",
+  "--no-audit",
+  "--no-fund",
+  "--loglevel=error",
+];

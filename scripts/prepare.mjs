@@ -1,24 +1,38 @@
 // Installs the dependencies from the lockfile and builds dist/. Requires only Node.js and npm.
 // Skips steps that are up to date, so that a second `npm start` is fast.
 //
-// The build has two stages. The first builds the program, without a type check. The second checks the types, and adds the
-// tests, the client package and the declarations. It rewrites no file of the first, so a member can keep running from dist/.
+// The build has three stages. The first builds the program. The second adds the client and the declarations, which complete
+// the packages. The third installs the tools of the tests, checks the types and compiles the tests. No stage rewrites a file
+// of an earlier one, so a member can keep running from dist/.
 //
-//   --program        stops after the first stage
-//   --force-build    compiles even when nothing changed
+//   --program              stops after the first stage
+//   --package              stops after the second stage
+//   --force-build          compiles even when nothing changed
+//   --unless-installing    builds nothing during `npm install` or `npm ci` in this checkout
 import { spawnSync } from "node:child_process";
 import { createHash } from "node:crypto";
-import { existsSync, readdirSync, readFileSync, renameSync, rmSync, statSync, writeFileSync } from "node:fs";
-import { dirname, join } from "node:path";
+import {
+  existsSync,
+  readdirSync,
+  readFileSync,
+  realpathSync,
+  renameSync,
+  rmSync,
+  statSync,
+  writeFileSync,
+} from "node:fs";
+import { dirname, join, sep } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
-import { npmCommand } from "./npm.mjs";
+import { npmCommand, ownNpmOptions } from "./npm.mjs";
 
 const root = join(dirname(fileURLToPath(import.meta.url)), "..");
 const dist = join(root, "dist");
 const productDirs = ["server", "sdk", "recipes", "proto/gen"];
 const installStamp = join(root, "node_modules", ".quorate-install");
+const toolsStamp = join(root, "node_modules", ".quorate-tools");
 const programStamp = join(dist, ".program");
+const packageStamp = join(dist, ".package");
 const buildStamp = join(dist, ".build");
 const lockPrefix = ".build-lock-";
 const maxLockRetryMs = 500;
@@ -101,11 +115,19 @@ function installDigest() {
     .digest("hex");
 }
 
-function install() {
+const npmOptions = [...ownNpmOptions(root), "--include=dev", "--include=optional"];
+const withTools = ["--workspaces", "--include-workspace-root"];
+
+function install(needsTools) {
   const digest = installDigest();
-  if (isCurrent(installStamp, digest)) return;
-  run("installing dependencies", ...npmCommand(["ci", "--no-audit", "--no-fund", "--loglevel=error"]));
-  writeFileSync(installStamp, digest);
+  if (!isCurrent(installStamp, digest)) {
+    run("installing dependencies", ...npmCommand(["ci", ...npmOptions, ...(needsTools ? withTools : [])]));
+    writeFileSync(installStamp, digest);
+  } else if (needsTools && !isCurrent(toolsStamp, digest)) {
+    // `npm ci` would first delete the packages that a running member uses.
+    run("installing the tools of the tests", ...npmCommand(["install", "--no-save", ...npmOptions, ...withTools]));
+  }
+  if (needsTools) writeFileSync(toolsStamp, digest);
 }
 
 function digestOf(sourceDirs) {
@@ -113,12 +135,13 @@ function digestOf(sourceDirs) {
   const files = sourceDirs.flatMap((dir) => filesBelow(join(root, dir)));
   for (const file of [
     ...files,
-    ...["prepare", "build-commonjs", "build-console", "build-envoy-types", "build-program", "build-types"].map((name) =>
+    ...["prepare", "build-commonjs", "build-console", "build-program", "build-types"].map((name) =>
       join(root, "scripts", `${name}.mjs`),
     ),
     join(root, "scripts", "program-main.cjs"),
     join(root, "scripts", "quorate-client", "package.json"),
     join(root, "scripts", "tsconfig.program.json"),
+    join(root, "scripts", "tsconfig.package.json"),
     join(root, "tsconfig.json"),
     join(root, "package-lock.json"),
   ]) {
@@ -135,7 +158,7 @@ function compile(what, project, ...args) {
   run(what, process.execPath, [join(root, "node_modules", "typescript", "bin", "tsc"), "-p", project, ...args]);
 }
 
-async function buildFirstStage(force) {
+async function buildProgramStage(force) {
   const digest = programDigest();
   if (!force && isCurrent(programStamp, digest)) return;
   rmSync(dist, { recursive: true, force: true });
@@ -143,8 +166,6 @@ async function buildFirstStage(force) {
   // Imported lazily: the bundler may have only just been installed.
   const { buildConsole } = await import("./build-console.mjs");
   await buildConsole();
-  const { buildEnvoyTypes } = await import("./build-envoy-types.mjs");
-  buildEnvoyTypes();
   const { buildProgram } = await import("./build-program.mjs");
   await buildProgram();
   writeFileSync(programStamp, digest);
@@ -159,22 +180,34 @@ function moveNewFiles(from, to) {
   }
 }
 
-async function buildSecondStage() {
-  const digest = buildDigest();
-  if (isCurrent(buildStamp, digest)) return;
+/** Compiles `project`, and adds the files that dist/ lacks. */
+function compileMore(what, project) {
   // This is beside dist/, so that the relative paths in source maps stay valid after the move.
   const staging = join(root, ".build-staging");
-  // Only the tests can be stale, because any other change repeats the first stage, which empties dist/.
-  for (const path of [buildStamp, join(dist, "test"), staging]) rmSync(path, { recursive: true, force: true });
-  compile("checking types and compiling the tests", root, "--outDir", staging);
+  rmSync(staging, { recursive: true, force: true });
+  compile(what, project, "--outDir", staging);
   moveNewFiles(staging, dist);
   rmSync(staging, { recursive: true });
-  compile("type-checking the console", join(root, "server", "tools", "console", "app"));
-  process.stderr.write("quorate: building the client package and the declarations\n");
+}
+
+async function buildPackageStage() {
+  const digest = programDigest();
+  if (isCurrent(packageStamp, digest)) return;
+  compileMore("building the client package and the declarations", join(root, "scripts", "tsconfig.package.json"));
   const { buildCommonjs } = await import("./build-commonjs.mjs");
   await buildCommonjs();
   const { buildTypes } = await import("./build-types.mjs");
   buildTypes();
+  writeFileSync(packageStamp, digest);
+}
+
+function buildTestStage() {
+  const digest = buildDigest();
+  if (isCurrent(buildStamp, digest)) return;
+  // Only the tests can be stale, because any other change repeats the first stage, which empties dist/.
+  for (const path of [buildStamp, join(dist, "test")]) rmSync(path, { recursive: true, force: true });
+  compileMore("checking types and compiling the tests", root);
+  compile("type-checking the console", join(root, "server", "tools", "console", "app"));
   writeFileSync(buildStamp, digest);
 }
 
@@ -185,14 +218,33 @@ function recordCommit() {
   if (status === 0) writeFileSync(join(dist, "server", "git-sha.txt"), stdout);
 }
 
-const force = process.argv.includes("--force-build");
-const isProgramOnly = process.argv.includes("--program");
-const isBuilt = isCurrent(programStamp, programDigest()) && (isProgramOnly || isCurrent(buildStamp, buildDigest()));
-if (force || !isCurrent(installStamp, installDigest()) || !isBuilt) {
+/**
+ * npm runs the script `prepare` after every install in this checkout, including those above. For an install from git, it
+ * runs the script once more, on behalf of the project that installs, and packs the result.
+ */
+function isInstallingHere() {
+  const { npm_command: command, INIT_CWD: startDir = root } = process.env;
+  return (
+    /^(ci|install|update|uninstall)$/.test(command) &&
+    (realpathSync(startDir) + sep).startsWith(realpathSync(root) + sep)
+  );
+}
+
+const has = (flag) => process.argv.includes(flag);
+if (has("--unless-installing") && isInstallingHere()) process.exit(0);
+const needsPackage = !has("--program");
+const needsTests = needsPackage && !has("--package");
+const isBuilt =
+  isCurrent(installStamp, installDigest()) &&
+  isCurrent(programStamp, programDigest()) &&
+  (!needsPackage || isCurrent(packageStamp, programDigest())) &&
+  (!needsTests || (isCurrent(toolsStamp, installDigest()) && isCurrent(buildStamp, buildDigest())));
+if (has("--force-build") || !isBuilt) {
   await lock();
   // Each step checks again, because the previous holder of the lock may have done it.
-  install();
-  await buildFirstStage(force);
-  if (!isProgramOnly) await buildSecondStage();
+  install(needsTests);
+  await buildProgramStage(has("--force-build"));
+  if (needsPackage) await buildPackageStage();
+  if (needsTests) buildTestStage();
 }
 recordCommit();

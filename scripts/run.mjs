@@ -7,6 +7,7 @@ const programs = {
     "fault-pairs": "robustness/sim/fault-pairs/main.js",
     fixture: "robustness/upgrade/write-fixture-main.js",
     h2spec: "server/transport/h2spec/main.js",
+    install: "e2e/package/install.js",
     interop: "compat/interop/main.js",
     package: "e2e/package/main.js",
     readme: "e2e/guide/readme.js",

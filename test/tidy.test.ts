@@ -1,7 +1,7 @@
 // Enforces the structure of the source tree: layers (see server/DESIGN.md), purity of the core, function length,
 // lint and up-to-date generated code.
 import assert from "node:assert/strict";
-import { spawnSync } from "node:child_process";
+import { execFileSync, spawnSync } from "node:child_process";
 import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { dirname, join, relative, sep } from "node:path";
@@ -46,6 +46,7 @@ const rules: readonly Rule[] = [
   {
     prefix: "server/backup/s3-agents.ts",
     may: [
+      "server/lib/user-input.ts",
       "sdk/internal/loopback.ts",
       "node:",
       "package:agent-base",
@@ -261,6 +262,7 @@ const rules: readonly Rule[] = [
       "package:@hono/node-server",
       "package:hono",
       "package:zod",
+      "recipes/config/document-errors.ts",
       "recipes/config/yaml.ts",
       "node:",
     ],
@@ -880,6 +882,10 @@ test("generated code is current", () => {
       assert(existsSync(fresh), `${file} is no longer generated: run cd proto && npx buf generate`);
       assert.equal(readFileSync(fresh, "utf8"), textOf.get(file), `${file} is stale: run cd proto && npx buf generate`);
     }
+    const [script, compiled] = ["scripts/build-envoy-types.mjs", join(scratch, "envoy.binpb")];
+    execFileSync(process.execPath, [script, compiled], { cwd: repositoryRoot });
+    const committed = readFileSync(join(repositoryRoot, "server/tools/discovery/xds/envoy-types.binpb"));
+    assert(committed.equals(readFileSync(compiled)), `envoy-types.binpb is stale: run node ${script}`);
   } finally {
     rmSync(scratch, { recursive: true, force: true });
   }

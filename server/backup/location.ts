@@ -114,7 +114,7 @@ export function splitBackupUrl(url: string): { readonly location: string; readon
 }
 
 /** The optional peer dependencies that S3 locations need, at the tested versions. */
-const awsSdk = { "@aws-sdk/client-s3": "3.1194.0", "@aws-sdk/lib-storage": "3.1193.0" };
+const awsSdk = { "@aws-sdk/client-s3": "3.1203.0", "@aws-sdk/lib-storage": "3.1203.0" };
 
 /** Returns the command that installs the AWS SDK, or undefined if it is installed. Does not load the SDK. */
 export function awsSdkInstallCommand(): string | undefined {

@@ -3,7 +3,7 @@
 FROM node:26-bookworm-slim AS build
 WORKDIR /src
 COPY . .
-RUN --mount=type=cache,target=/root/.npm npm run build && rm -rf dist/test
+RUN --mount=type=cache,target=/root/.npm npm run build
 # Removes the development dependencies except the AWS SDK, which S3 backups need. `npm ci` installs only what the lockfile
 # pins, whereas `npm install NAME` would take the latest release.
 RUN --mount=type=cache,target=/root/.npm npm pkg delete peerDependencies peerDependenciesMeta \

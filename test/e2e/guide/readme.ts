@@ -1,6 +1,6 @@
 // `npm run tool -- readme`: follows the README with its own commands, from `npm start` to Ctrl-C in the first program,
-// and then the tutorial. It installs packages, and needs the default ports. Run it on an idle machine;
-// see the limit of tsx in docs/limits.md.
+// and then the tutorial. It installs packages, and needs the default ports.
+// npm installs the last commit, without uncommitted changes.
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { writeFileSync } from "node:fs";
@@ -29,15 +29,14 @@ test("the README's first program runs, reloads its greeting, and shuts down grac
   await using server = startIn(repositoryRoot, blockWith("npm start"), { QUORATE_DATA_DIR: join(project, "data") });
   await waitFor("the server listens", async () => !server.isRunning || !(await isRefused(2379)), timeoutMs);
   assert(server.isRunning, server.output);
-  await runIn(repositoryRoot, blockWith("npm run pack:client"));
-  await runIn(project, blockWith("npm init").replace("CLONE/", `"${repositoryRoot}"/`));
-  const [, file, command] = /Save this program as `(.+?)`.*? run `(npx tsx .+?)`/.exec(readme)!;
+  await runIn(project, blockWith("npm install").replace("CLONE", `"${repositoryRoot}"`));
+  const [, file, command] = /Save this program as `(.+?)`.*? run `(node .+?)`/.exec(readme)!;
   writeFileSync(join(project, file!), blockWith("connectService("));
 
-  await runIn(repositoryRoot, blockWith("config/greeter/greeting hello"));
+  await runIn(project, blockWith("config/greeter/greeting hello"));
   await using greeter = startIn(project, command!);
   await greeter.waitForOutput(blockWith("hello\nwriting"), timeoutMs);
-  await runIn(repositoryRoot, blockWith("config/greeter/greeting bonjour"));
+  await runIn(project, blockWith("config/greeter/greeting bonjour"));
   await greeter.waitForOutput(blockWith("the greeting is now bonjour"));
 
   await using client = await connect("http://127.0.0.1:2379");

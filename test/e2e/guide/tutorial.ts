@@ -4,7 +4,6 @@ import { existsSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import type { TestContext } from "node:test";
 import { isRefused } from "../../recipes/support.ts";
-import { repositoryRoot } from "../../support/paths.ts";
 import type { TestProcess } from "../../support/process.ts";
 import { waitFor } from "../../support/wait.ts";
 import { tutorialPage } from "./pages.ts";
@@ -37,18 +36,18 @@ class Reader {
   /** Saves the next block under the name in the command that follows it. */
   save(): void {
     const source = this.next();
-    writeFileSync(join(this.#project, /\w+\.ts/.exec(this.#blocks[0]!)![0]), source);
+    writeFileSync(join(this.#project, /\w+\.mts/.exec(this.#blocks[0]!)![0]), source);
   }
 
   start(command = this.next()): TestProcess {
-    const program = startIn(command.includes("npx quorate") ? repositoryRoot : this.#project, command);
+    const program = startIn(this.#project, command);
     this.#started.push(program);
     return program;
   }
 
-  /** Runs a command in the clone, and returns its output. */
+  /** Runs a command in the project, and returns its output. */
   async run(command = this.next()): Promise<string> {
-    return (await runIn(repositoryRoot, command)).stdout;
+    return (await runIn(this.#project, command)).stdout;
   }
 
   /** Waits until `program` prints the next block, after the first `from` characters of its output. */

@@ -16,6 +16,14 @@ test("the client has the version, license, engines and dependency versions of th
   assert.deepEqual(client.dependencies, Object.fromEntries(tested));
 });
 
+test("the root package exports the client's entry points, with their peers", () => {
+  const { "./package.json": _, ...entries } = client.exports;
+  const moved = JSON.parse(JSON.stringify(entries).replaceAll(':"./', ':"./dist/quorate-client/'));
+  assert.partialDeepStrictEqual(root.exports, moved);
+  assert.partialDeepStrictEqual(root.peerDependencies, client.peerDependencies);
+  assert.partialDeepStrictEqual(root.peerDependenciesMeta, client.peerDependenciesMeta);
+});
+
 test("the client's peers are optional, and their ranges are the tested majors", () => {
   const installed = projects.flatMap(({ packages }) => packages);
   for (const [name, range] of Object.entries<string>(client.peerDependencies)) {

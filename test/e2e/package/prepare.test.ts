@@ -13,23 +13,25 @@ const files = {
   "tsconfig.json": "",
   "fast-clock.cjs": "let minutes = 0; performance.now = () => (minutes += 10) * 60_000;",
   "node_modules/.quorate-install": createHash("sha256").digest("hex"),
+  "node_modules/.quorate-tools": createHash("sha256").digest("hex"),
   // Copies the sources with its process ID, which shows whether an output was rewritten.
   "node_modules/typescript/bin/tsc": `const fs = require("node:fs");
     const [project, , outDir] = process.argv.slice(3);
     if (project.endsWith("app")) process.exit();
-    for (const dir of outDir ? ["server", "test"] : ["server"]) {
+    const hasTests = !project.endsWith(".json");
+    for (const dir of hasTests ? ["server", "test"] : ["server"]) {
       const target = (outDir ?? "dist") + "/" + dir;
       fs.mkdirSync(target, { recursive: true });
       for (const name of fs.readdirSync(dir)) fs.writeFileSync(target + "/" + name, String(process.pid));
     }
-    if (outDir && fs.existsSync("test/type-error")) process.exit(2);`,
+    if (hasTests && fs.existsSync("test/type-error")) process.exit(2);`,
   "scripts/tsconfig.program.json": "",
   "scripts/program-main.cjs": "",
   "scripts/quorate-client/package.json": "",
   "scripts/build-commonjs.mjs": "export function buildCommonjs() {}",
   "scripts/build-types.mjs": "export function buildTypes() {}",
   "scripts/build-console.mjs": "export function buildConsole() {}",
-  "scripts/build-envoy-types.mjs": "export function buildEnvoyTypes() {}",
+  "scripts/tsconfig.package.json": "",
   "scripts/build-program.mjs": `import { existsSync } from "node:fs";
     import { setTimeout } from "node:timers/promises";
     export async function buildProgram() {
@@ -49,7 +51,7 @@ function createCheckout(t: TestContext): string {
   return cwd;
 }
 
-test("the second stage leaves the program's files alone, and no stage keeps stale output", async (t) => {
+test("later stages leave the program's files alone, and no stage keeps stale output", async (t) => {
   const cwd = createCheckout(t);
   const prepare = async (...args: string[]) =>
     (await mustRun(process.execPath, ["scripts/prepare.mjs", ...args], { cwd })).stderr;
@@ -58,6 +60,7 @@ test("the second stage leaves the program's files alone, and no stage keeps stal
 
   await prepare("--program");
   const first = compilerOfProgram();
+  assert.match(await prepare("--package"), /^quorate: building the client package.*\n$/);
   assert(!existsSync(join(cwd, "dist/test")));
   await assert.rejects(prepare(), /checking types.* failed/);
   await assert.rejects(prepare(), /checking types.* failed/);
@@ -75,7 +78,7 @@ test("the second stage leaves the program's files alone, and no stage keeps stal
   writeFileSync(join(cwd, "server/main"), "changed");
   await prepare("--program");
   assert.notEqual(compilerOfProgram(), first);
-  assert.match(await prepare(), /^quorate: checking types/);
+  assert.match(await prepare(), /^quorate: building the client package.*\nquorate: checking types/);
 
   writeFileSync(join(cwd, "scripts/quorate-client/package.json"), "{}");
   assert.match(await prepare(), /building the client package/);
