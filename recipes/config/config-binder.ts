@@ -112,7 +112,8 @@ export class ConfigBinder {
       if (variable.isInjected && !this.#root.declared.has(node.path[0]!)) continue;
       const other = byNode.get(node);
       // Without a prefix, the other one may belong to the system, as HOSTNAME does beside HOST_NAME.
-      const usual = other && [other, variable].find(({ name }) => name === variableName("", node.path));
+      const isUsual = ({ name, isFromFile }: Variable): boolean => !isFromFile && name === variableName("", node.path);
+      const usual = other && [other, variable].find(isUsual);
       if (other && !usual) {
         bound.problems.push({ path: node.path, message: `${variable.name} conflicts with ${other.name}; unset one` });
       }

@@ -10,6 +10,8 @@ export interface Variable {
   readonly text: string;
   /** Set by Kubernetes for a Service, so it is a setting only if the schema declares it. */
   readonly isInjected: boolean;
+  /** Whether it is from a file of the application. The environment also has the variables of other programs. */
+  readonly isFromFile: boolean;
 }
 
 /** Removes what a variable's name cannot express: case and punctuation. */
@@ -34,10 +36,16 @@ export const isServiceLink = (text = ""): boolean => /^(tcp|udp|sctp):\/\/[\da-f
 const linkedService = (name: string) => /^(.+)_PORT(_\d+_(TCP|UDP|SCTP))?$/.exec(name)?.[1];
 const serviceOf = (name: string) => /^(.+)_(SERVICE_(HOST|PORT\w*)|PORT_\d+_(TCP|UDP|SCTP)_\w+)$/.exec(name)?.[1];
 
+export interface VariableOptions {
+  readonly prefix: string;
+  readonly allowBlank?: boolean | undefined;
+  readonly isFromFile?: boolean;
+}
+
 /** Returns the variables with the prefix, without the links of Kubernetes Services. */
 export function readVariables(
   all: { readonly [name: string]: string | undefined },
-  { prefix, allowBlank = false }: { readonly prefix: string; readonly allowBlank?: boolean | undefined },
+  { prefix, allowBlank = false, isFromFile = false }: VariableOptions,
 ): Variable[] {
   const isSet = (text: string | undefined) => text !== undefined && (allowBlank || text.trim() !== "");
   const names = Object.keys(all).filter((name) => name.startsWith(prefix) && isSet(all[name]));
@@ -45,11 +53,19 @@ export function readVariables(
   const services = new Set(names.filter(isLink).map(linkedService));
   // Without a prefix, there are variables such as `__CFBundleIdentifier`, and `http_proxy` beside `HTTP_PROXY`.
   const isAlias = (name: string) => name !== name.toUpperCase() && names.includes(name.toUpperCase());
-  const isUnrelated = (name: string) => prefix === "" && (name.split("__").includes("") || isAlias(name));
+  const isUnrelated = (name: string) =>
+    prefix === "" && !isFromFile && (name.split("__").includes("") || isAlias(name));
   const settings = names.filter((name) => !isLink(name) && !isUnrelated(name));
   return settings.sort().map((name) => {
     const parts = name.slice(prefix.length).split("__");
     const path = parts.map((part) => (isMixedCase(part) ? part : toCamelCase(part)));
-    return { name, prefix, path, text: variableText(all[name]) ?? "", isInjected: services.has(serviceOf(name)) };
+    return {
+      name,
+      prefix,
+      path,
+      text: variableText(all[name]) ?? "",
+      isInjected: services.has(serviceOf(name)),
+      isFromFile,
+    };
   });
 }

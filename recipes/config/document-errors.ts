@@ -1,7 +1,7 @@
 // Explains why a text is not a configuration document. A description has a line and a reason, and never quotes the
 // text, which may contain secrets. That rules out the messages of the parsers.
 
-export const lineAt = (text: string, offset: number): number => text.slice(0, offset).split("\n").length;
+export const lineAt = (text: string, offset: number): number => text.slice(0, offset).split(/\r\n?|\n/).length;
 
 /** A string, a literal, the start of a comment, or any other character. */
 const jsonToken = /"[^"\\\n]*(?:\\.[^"\\\n]*)*"|-?\d[\d.eE+-]*|true|false|null|\/[/*]|\S/g;

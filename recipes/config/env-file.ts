@@ -26,6 +26,10 @@ export function parseEnvFile(source: string): { readonly [name: string]: string 
     if (variables.has(name)) throw invalid("duplicate name; remove one of the two");
     const isQuoted = /^(["'`]).*\1$/s.test(written);
     const value = isQuoted ? written.slice(1, -1) : (space + written).replace(/[ \t]#.*/, "").trim();
+    if (value === "" && /^#\S/.test(written))
+      throw invalid("the value would be empty; quote a value that starts with #");
+    if (!isQuoted && /^export\s/.test(text.slice(start, start + 7)) && /\s\w+=/.test(value))
+      throw invalid("a shell would read several variables; put each on its own line, or quote the value");
     const ambiguity = describeAmbiguity(isQuoted ? written[0]! : "", value);
     if (ambiguity !== undefined) throw invalid(ambiguity);
     variables.set(name, written.startsWith('"') ? value.replaceAll("\\n", "\n").replaceAll("\\r", "\r") : value);
@@ -36,7 +40,7 @@ export function parseEnvFile(source: string): { readonly [name: string]: string 
 function describeAmbiguity(quote: string, value: string): string | undefined {
   const remedy = "to keep the value as it is, enclose it in single quotes";
   if (quote === "'") return undefined;
-  if (value.includes("${")) return `variables are not expanded; ${remedy}`;
+  if (/\$[{(A-Za-z_]/.test(value)) return `variables are not expanded; ${remedy}`;
   if (quote === '"' && /\\[^nr]|\\$/.test(value)) return `only \\n and \\r are escape sequences; ${remedy}`;
   if (quote !== "") return undefined;
   if (/^["'`]/.test(value)) return "the closing quote is missing";

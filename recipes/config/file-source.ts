@@ -52,13 +52,15 @@ export function fileSource(
   const remedy = { required: options.required ?? !optional, fillHint: "write a setting into the file" };
   return staticSource(`file ${path}`, remedy, async () => {
     const stats = await stat(path).catch((error: NodeJS.ErrnoException) => {
-      if (!optional || error.code !== "ENOENT") throw error;
+      if (error.code !== "ENOENT") throw error;
+      if (!optional) throw new Error(`${error.message}; create it, or pass \`optional: true\``, { cause: error });
     });
     if (stats === undefined) return emptyState;
     if (stats.isDirectory() && parse === undefined) return readDirectory(path, prefix);
     const text = await readText(path);
     if (text.trim() === "") return emptyState;
-    if (parse === undefined && isEnvFile(text)) return stateOfVariables(parseEnvFile(text), { prefix });
+    if (parse === undefined && isEnvFile(text))
+      return stateOfVariables(parseEnvFile(text), { prefix, isFromFile: true });
     if (prefix !== "" && !hasOnlyComments(text))
       throw new TypeError("`prefix` requires NAME=value lines or a directory");
     return { ...emptyState, ...(parse === undefined ? await parseSourceDocument(text) : parseWith(parse, text)) };
@@ -98,7 +100,7 @@ async function readDirectory(path: string, prefix: string): Promise<ConfigSource
     variables.set(name, text.replace(/^([^\r\n]*)\r?\n$/, "$1"));
   }
   const warning = skipped.length === 0 ? undefined : `ignoring ${skipped.join(", ")} in ${path}: only files are read`;
-  return { ...stateOfVariables(Object.fromEntries(variables), { prefix }), warning };
+  return { ...stateOfVariables(Object.fromEntries(variables), { prefix, isFromFile: true }), warning };
 }
 
 function parseWith(parse: (text: string) => unknown, text: string): Pick<ConfigSourceState, "tree"> {

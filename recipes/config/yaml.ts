@@ -19,7 +19,9 @@ export type ParsedYaml =
   { readonly document: Document.Parsed } | { readonly problem: string; readonly isExcess: boolean };
 
 /** Parses a document whose aliases all resolve, and which is within the limits even when they are expanded. */
-export function parseYaml(text: string, options: YamlOptions = {}): ParsedYaml {
+export function parseYaml(source: string, options: YamlOptions = {}): ParsedYaml {
+  // YAML ends a line at a lone CR, but the package continues a comment there. All offsets stay the same.
+  const text = source.replace(/\r(?!\n)/g, "\n");
   const { maxBytes = maxYamlBytes, tolerated = [], ...reading } = options;
   const excess = describeExcess(text, maxBytes);
   if (excess !== undefined) return { problem: excess, isExcess: true };

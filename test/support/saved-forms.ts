@@ -2,6 +2,9 @@
 
 const utf16 = (text: string) => Buffer.from(`\uFEFF${text}`, "utf16le");
 
+/** Only YAML and `.env` files end a line at a lone CR. */
+export const withCr = (text: string): string => text.replaceAll("\n", "\r");
+
 export function savedForms(text: string): [string, Buffer][] {
   const crlf = text.replaceAll("\n", "\r\n");
   return [

@@ -3,20 +3,22 @@
 
 import type { Writable } from "node:stream";
 import { escapeControlsInLines } from "../../lib/escape-controls.ts";
+import { CommandError, exitStatus } from "./command-error.ts";
 
 export class Output {
   readonly #stream: Writable;
   #isGone = false;
+  #failure: Error | undefined;
 
   constructor(stream: Writable) {
     this.#stream = stream;
     stream.on("error", (error: NodeJS.ErrnoException) => {
-      if (error.code !== "EPIPE") throw error;
+      if (error.code !== "EPIPE") this.#failure = error;
       this.#isGone = true;
     });
   }
 
-  /** True once the reader has closed the pipe. */
+  /** True once the reader has closed the pipe, or a write has failed. */
   get isGone(): boolean {
     return this.#isGone;
   }
@@ -29,6 +31,7 @@ export class Output {
 
   /** Like {@link write}, for text with colors. The caller must have escaped the rest. */
   async writeUnescaped(content: string | Uint8Array): Promise<void> {
+    this.check();
     if (this.#isGone || content.length === 0) return;
     if (this.#stream.write(content)) return;
     await new Promise<void>((resolve) => {
@@ -38,6 +41,12 @@ export class Output {
       };
       this.#stream.on("drain", done).on("error", done).on("close", done);
     });
+  }
+
+  /** @throws CommandError if a write has failed, for example because the disk is full. */
+  check(): void {
+    if (this.#failure === undefined) return;
+    throw new CommandError(`failed to write the output: ${this.#failure.message}`, exitStatus.io);
   }
 
   /** Resolves when all buffered output has been written. */

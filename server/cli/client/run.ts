@@ -31,6 +31,7 @@ export async function runClient(args: readonly string[], io: Io): Promise<number
       await out.write(await helpText(parsed.words));
     } else await runCommand(parsed, io, out);
     await out.flush();
+    out.check();
     return 0;
   } catch (error) {
     await out.flush();

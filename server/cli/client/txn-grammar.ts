@@ -126,7 +126,7 @@ function readWord(line: string, start: number): { readonly text: string; readonl
   if (line[start] === '"') return readQuoted(line, start);
   if (line[start] === "'") {
     const end = line.indexOf("'", start + 1);
-    if (end < 0) throw invalid(`unclosed quote: ${line}`);
+    if (end < 0) throw invalid("unclosed quote in a request");
     return { text: line.slice(start + 1, end), end: end + 1 };
   }
   const [text = ""] = line.slice(start).split(separator, 1);
@@ -163,11 +163,11 @@ function readQuoted(line: string, start: number): { readonly text: string; reado
     }
     const found = /^\\(?:x([0-9a-fA-F]{2})|([0-7]{3})|u([0-9a-fA-F]{4})|U([0-9a-fA-F]{8})|(.))/s.exec(line.slice(at));
     const escaped = found && escapedBytes(found);
-    if (!escaped) throw invalid(`invalid escape in ${line}`);
+    if (!escaped) throw invalid("invalid escape in a request");
     bytes.push(escaped);
     at += found[0].length;
   }
-  throw invalid(`unclosed quote: ${line}`);
+  throw invalid("unclosed quote in a request");
 }
 
 /** Returns undefined for an invalid escape sequence. */

@@ -1,5 +1,6 @@
 // `cert export`: the PEM files and variables with which etcd's clients use the credentials of a context file.
 import { createPrivateKey, X509Certificate } from "node:crypto";
+import { existsSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { type Context, readContext } from "../../../sdk/context.ts";
 import { readFileIfExists } from "../../../sdk/internal/atomic-file.ts";
@@ -99,15 +100,21 @@ export const exportCommand: Command = {
     const pathOf = (name: string): string => join(resolve(dir), name);
     const [caPath, clientPath, envPath] = [pathOf("ca.pem"), pathOf("client.pem"), pathOf("etcd.env")];
     for (const path of [caPath, clientPath, envPath]) checkWritable(path);
+    const foreign = existsSync(envPath) ? undefined : [caPath, clientPath].find((path) => existsSync(path));
+    if (foreign !== undefined) {
+      const remedy = "delete it, or choose another directory";
+      throw new CommandError(`failed to replace ${foreign}: it is not part of an export; ${remedy}`, exitStatus.io);
+    }
     const { cert, key, serverName } = (await readTls(source.tls)) ?? {};
     if (serverName !== undefined) context.warn(`No variable holds the server name; set ${serverName} in the client.`);
     const chain = cert === undefined ? undefined : await chainOf(context, source, cert, clientPath);
     // A renewal may have brought an extended CA certificate.
     const ca = (await readTls(source.tls))?.ca;
     const changes = [
+      // This is first, because it marks the other files as ours.
+      await update(envPath, variablesOf(source, ca ? caPath : undefined, chain ? clientPath : undefined)),
       ca !== undefined && (await update(caPath, joinPems([ca].flat()))),
       chain !== undefined && (await update(clientPath, clientPemOf(chain, key!))),
-      await update(envPath, variablesOf(source, ca ? caPath : undefined, chain ? clientPath : undefined)),
     ];
     const isChanged = changes.includes(true);
     const expires = chain === undefined ? null : expiryOf(chain[0]!);

@@ -27,7 +27,11 @@ export const commands: readonly Command[] = [
       flag.boolean("dry-run", "Print what would change, and write nothing"),
       flag.string("add-prefix", "Prefix to put before every key of the file"),
       flag.string("format", `Format of the file: ${importFormats.join(", ")} (default: from its content)`),
-      flag.boolean("leased", "Also import the keys that had a lease; new ones get none, so they never expire"),
+      flag.boolean(
+        "leased",
+        "Also write keys that had or have a lease; existing ones keep it, and new ones never expire",
+      ),
+      flag.integer("max-txn-ops", "The cluster's limit of operations in a transaction", "128"),
       flag.boolean("without-end", 'Accept a file without the "end" entry of an export, such as one written by hand'),
     ],
     run,
@@ -40,7 +44,7 @@ const actionTexts: { readonly [Kind in ImportKind]: string } = {
   new: "create",
   different: "overwrite",
   same: "keep (same value)",
-  leased: "skip (had a lease; see --leased)",
+  leased: "skip (had or has a lease; see --leased)",
   newer: "skip (changed during the import)",
 };
 
@@ -76,7 +80,8 @@ async function readFile(context: CommandContext, path: string): Promise<readonly
   try {
     const onProgress = (fraction: number): void => bar.update(fraction, "of the file");
     const file = readImportFile(text, { format, isEndOptional: flags.boolean("without-end"), onProgress });
-    if (file.flagged) context.warn(`${file.flagged} entries have flags of Consul, which are not imported.`);
+    if (file.flagged)
+      context.warn(`Ignoring Consul's flags of ${file.flagged} of the keys; their values are imported.`);
     const prefix = byteStringFrom(toBytes(flags.string("add-prefix")));
     return file.entries.map((entry) => ({ ...entry, key: prefix + entry.key }));
   } catch (error) {
@@ -99,7 +104,9 @@ async function runPass(context: CommandContext, entries: readonly Entry[], until
     done = count;
     bar.update(done / entries.length, `${done} of ${entries.length} keys`);
   };
-  const options = { withLeased: context.flags.boolean("leased"), call: context.callOptions, onProgress };
+  const maxTxnOps = Number(context.flags.integer("max-txn-ops"));
+  if (maxTxnOps < 2) throw badArguments("invalid --max-txn-ops: it must be at least 2");
+  const options = { maxTxnOps, withLeased: context.flags.boolean("leased"), call: context.callOptions, onProgress };
   try {
     return await importKeys(client, entries, until === undefined ? options : { ...options, until });
   } catch (cause) {

@@ -16,6 +16,7 @@ import { flag } from "../client/command-description.ts";
 import { badArguments, CommandError, exitStatus } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";
 import { ProgressBar } from "../client/progress-bar.ts";
+import { readExactText } from "../client/read-input.ts";
 import { onStop } from "../client/until-signal.ts";
 import { escapeControls, lines, print } from "../printers/report.ts";
 import { configCommand, keysFlag, readCount, readKeys, readLabels, readPaths } from "./arguments.ts";
@@ -248,7 +249,7 @@ async function readAssignments(context: CommandContext): Promise<Record<string, 
   }
   for (const argument of context.flags.occurrences("from-file")) {
     const [path, file] = splitAssignment(argument, "--from-file path=file");
-    const text = await readInput(context, file);
+    const text = await readValueFile(context, file);
     if (text.indexOf("\n") === text.length - 1) {
       warnAbout(context, [
         { path, message: "the value ends with a newline, which is kept; to omit it, write the input with printf %s" },
@@ -524,3 +525,9 @@ export const releaseCommands: readonly Command[] = [
   keygen,
   rotateKeys,
 ];
+
+async function readValueFile(context: CommandContext, file: string): Promise<string> {
+  const text = await readInput(context, file, readExactText);
+  if (text.startsWith("\uFEFF")) context.warn(`The value from ${file} starts with a byte order mark, which is kept.`);
+  return text;
+}

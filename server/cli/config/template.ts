@@ -27,7 +27,10 @@ type Span = TemplateSpans[number];
 type Token = string[];
 
 const bodyOf = (span: Span | Token): TemplateSpans => (Array.isArray(span[4]) ? span[4] : []);
-const isOwnValue = ([type, name]: Span): boolean => (type === "name" || type === "&") && name === ".";
+const printsOwnValue = (section: Span): boolean =>
+  bodyOf(section).some(
+    ([type, tag]) => (type === "name" || type === "&") && [".", section[1]].includes(tag.replace(/^json\s+/, "")),
+  );
 
 /** Mustache parses without recursion, but renders with it. */
 function flatten(spans: TemplateSpans, depth = 0): TemplateSpans {
@@ -61,7 +64,7 @@ class StrictWriter extends Mustache.Writer {
   /** Sections that may be missing, because the template has an inverted section for that case. */
   readonly #optional: ReadonlySet<string>;
 
-  /** The sections that print their value, and the inverted section that follows each of them. */
+  /** The sections that print their value, and the inverted section that follows or precedes each of them. */
   readonly #printing = new Set<unknown>();
   /** Those of them that have the form of a default: `{{#port}}{{.}}{{/port}}{{^port}}80{{/port}}`. */
   readonly #defaults = new Set<unknown>();
@@ -70,15 +73,20 @@ class StrictWriter extends Mustache.Writer {
   constructor(tags: TemplateSpans) {
     super();
     this.#optional = new Set(tags.filter(([type]) => type === "^").map(([, name]) => name));
-    const latest = new Map<string, Span>();
-    for (const tag of tags) {
+    const unpaired = new Map<string, Span>();
+    for (const tag of tags.filter(([type]) => type === "#" || type === "^")) {
       const [type, name] = tag;
-      if (type === "#") latest.set(name, tag);
-      const section = type === "#" || type === "^" ? latest.get(name) : undefined;
-      if (type === "^") latest.delete(name);
-      if (section === undefined || !bodyOf(section).some(isOwnValue)) continue;
-      this.#printing.add(tag);
-      if (type === "^" && bodyOf(section).length === 1) this.#defaults.add(section).add(tag);
+      if (type === "#" && printsOwnValue(tag)) this.#printing.add(tag);
+      const other = unpaired.get(name);
+      if (other === undefined || other[0] === type) {
+        unpaired.set(name, tag);
+        continue;
+      }
+      unpaired.delete(name);
+      const [section, inverted] = type === "#" ? [tag, other] : [other, tag];
+      if (!this.#printing.has(section)) continue;
+      this.#printing.add(inverted);
+      if (bodyOf(section).length === 1) this.#defaults.add(section).add(inverted);
     }
   }
 
@@ -87,7 +95,7 @@ class StrictWriter extends Mustache.Writer {
     const [, name = ""] = token;
     const value: unknown = context.lookup(name);
     if (value === undefined && !this.#optional.has(name)) this.missing.add(name);
-    if (isTree(value) && this.#printing.has(token)) {
+    if (isTree(value) && bodyOf(token).some(([type, tag]) => (type === "name" || type === "&") && tag === ".")) {
       throw new Error(
         `{{#${name}}} does not loop over a mapping; write {{#entries ${name}}} with {{key}} and {{value}}`,
       );

@@ -3,6 +3,7 @@
 //
 // etcd reads the file as YAML 1.1, converts it to JSON, and matches the keys regardless of case. Whatever that accepts
 // means the same here.
+import { lineAt } from "../../../recipes/config/document-errors.ts";
 import {
   type Document,
   isAlias,
@@ -84,6 +85,9 @@ export function parseConfig(text: string, path: string): Settings {
     problems: [{ label: path, found, expected, suggestion: "name: default" }],
     warnings,
   });
+  // Only YAML 1.1 ends a line at these, so a comment here could hide a setting that etcd reads.
+  const unusualBreak = text.search(/[\u0085\u2028\u2029]/);
+  if (unusualBreak >= 0) return refuse(`line ${lineAt(text, unusualBreak)}: a Unicode line separator`, "LF or CRLF");
   const parsed = parseYaml(text, {
     tolerated: ["DUPLICATE_KEY", "MULTIPLE_DOCS", "TAG_RESOLVE_FAILED", "NON_STRING_KEY"],
   });

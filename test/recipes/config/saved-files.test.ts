@@ -12,7 +12,7 @@ import { byteStringFrom } from "../../../server/lib/byte-string.ts";
 import { readEntries, writeEntry } from "../../../server/tools/console/transfer/entries.ts";
 import { fc } from "../../support/fast-check.ts";
 import { iterations } from "../../support/iterations.ts";
-import { notText, savedForms } from "../../support/saved-forms.ts";
+import { notText, savedForms, withCr } from "../../support/saved-forms.ts";
 import { tempDir } from "../../support/temp-dir.ts";
 
 const schema = z.object({ db: z.object({ password: z.string(), poolSize: z.number() }), debug: z.boolean() });
@@ -39,6 +39,7 @@ for (const [format, text] of Object.entries(samples)) {
   test(`a ${format} file has the same values in each form, and other bytes are refused`, async (t) => {
     for (const [form, bytes] of savedForms(text))
       assert.deepEqual(await valuesOf(fileSource(fileWith(t, bytes))), expected, form);
+    assert.deepEqual(await valuesOf(fileSource(fileWith(t, withCr(text)))), expected);
     for (const [form, bytes] of notText(text))
       await assert.rejects(valuesOf(fileSource(fileWith(t, bytes))), /settings.*not UTF-8 text/, form);
   });
@@ -63,7 +64,8 @@ test("a file is refused for the mistakes that publishing refuses", async (t) => 
 test("a line of a .env file has the value on which its readers agree, or is refused", () => {
   for (const [written, value] of [
     ["a=b: c", "a=b: c"],
-    ["pa$$word", "pa$$word"],
+    ["'pa$$word'", "pa$$word"],
+    ["5$", "5$"],
     ["C:\\new", "C:\\new"],
     [" # comment", ""],
     [`' a#\\n"\${B}'`, ` a#\\n"\${B}`],
@@ -74,6 +76,9 @@ test("a line of a .env file has the value on which its readers agree, or is refu
   }
   for (const line of [
     "A=#x7Kq",
+    "A= #x7Kq",
+    "A=$x7Kq",
+    "export A=x7Kq C=1",
     "A=x7Kq#1",
     'A="x7Kq',
     'A="x7Kq\\"b"',
@@ -89,6 +94,15 @@ test("a line of a .env file has the value on which its readers agree, or is refu
       line,
     );
   }
+});
+
+test("a name in a file that the schema does not read is reported, and one that is set twice is refused", async (t) => {
+  const warnings = t.mock.method(process, "emitWarning", () => undefined);
+  const defaults = z.object({ port: z.number().default(1) });
+  await using _ = await loadConfig({ schema: defaults, sources: [fileSource(fileWith(t, "PROT=2\n"))] });
+  assert.match(warnings.mock.calls.map((call) => String(call.arguments[0])).join(), /did you mean PORT/);
+  const twice = fileSource(fileWith(t, "PORT=2\nport=3\n"));
+  await assert.rejects(loadConfig({ schema: defaults, sources: [twice] }), /conflicts with/);
 });
 
 test("a directory has one file for each setting, also as Kubernetes mounts it", async (t) => {

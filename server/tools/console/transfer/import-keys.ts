@@ -22,7 +22,10 @@ const maxExamples = 100;
 const maxAttempts = 5;
 
 export interface ImportOptions {
+  /** Whether to write the keys that had a lease when exported, or that have one now. The latter keep it. */
   readonly withLeased: boolean;
+  /** The limit of the cluster, if it is lower than the default. */
+  readonly maxTxnOps?: number;
   /** Write new and changed keys, except those modified after this revision. If omitted, only compare (dry run). */
   readonly until?: number;
   /** Applies to each request. */
@@ -47,7 +50,8 @@ export async function importKeys(
   const wanted = options.withLeased ? entries : entries.filter(({ isLeased }) => !isLeased);
   counts.leased = entries.length - wanted.length;
   let revision = Number.POSITIVE_INFINITY;
-  for await (const batch of batchesOf(wanted, batchLimits, ({ key, value }) => key.length + value.length)) {
+  const limits = { ...batchLimits, maxItems: Math.min(batchLimits.maxItems, (options.maxTxnOps ?? Infinity) - 1) };
+  for await (const batch of batchesOf(wanted, limits, ({ key, value }) => key.length + value.length)) {
     const done = await importBatch(client, batch, options);
     revision = Math.min(revision, done.revision);
     for (const { entry, kind } of done.compared) {
@@ -68,7 +72,7 @@ interface BatchResult {
 async function importBatch(client: Client, batch: readonly Entry[], options: ImportOptions): Promise<BatchResult> {
   const { until, call } = options;
   for (let attempt = 1; ; attempt++) {
-    const result = await compareBatch(client, batch, until, call);
+    const result = await compareBatch(client, batch, options);
     if (until === undefined) return result;
     const changing = result.compared.filter(({ kind }) => kind === "new" || kind === "different");
     if (changing.length === 0) return result;
@@ -88,14 +92,14 @@ async function importBatch(client: Client, batch: readonly Entry[], options: Imp
   }
 }
 
-const asNewer = (one: Compared): Compared => (one.kind === "same" ? one : { ...one, kind: "newer" });
+const asNewer = (one: Compared): Compared =>
+  one.kind === "same" || one.kind === "leased" ? one : { ...one, kind: "newer" };
 
 /** Compares values on the server, so no values are transferred back. */
 async function compareBatch(
   client: Client,
   batch: readonly Entry[],
-  until: number | undefined,
-  call: CallOptions,
+  { until, call, withLeased }: ImportOptions,
 ): Promise<BatchResult> {
   const comparisons = batch.map(({ key, value }) => {
     const name = bytesOf(key);
@@ -111,6 +115,8 @@ async function compareBatch(
     if (succeeded) return { entry, kind: "same", modRevision: 0n };
     const info = (found as readonly (readonly KeyInfo[])[])[0]?.[0];
     const modRevision = info?.modRevision ?? 0n;
+    // The value would expire with the lease, and without the lease, a lock or registration would never end.
+    if (!withLeased && info !== undefined && info.leaseId !== 0n) return { entry, kind: "leased", modRevision };
     const isNewer = until !== undefined && modRevision > BigInt(until);
     return { entry, kind: isNewer ? "newer" : info === undefined ? "new" : "different", modRevision };
   });

@@ -1,12 +1,14 @@
 import assert from "node:assert/strict";
+import { PassThrough, Writable } from "node:stream";
 import { type TestContext, test } from "node:test";
 import { bytesCodec, connect } from "../../../../sdk/index.ts";
+import { runClient } from "../../../../server/cli/client/run.ts";
 import { startTestServer } from "../../../../server/testing/index.ts";
 import { readImportFile } from "../../../../server/tools/console/transfer/import-file.ts";
 import { fc } from "../../../support/fast-check.ts";
 import { programPath, requires } from "../../../support/requirements.ts";
 import { notText, savedForms } from "../../../support/saved-forms.ts";
-import { runInProcess, runProgram } from "../run-program.ts";
+import { longTimeouts, runInProcess, runProgram } from "../run-program.ts";
 
 async function start(t: TestContext) {
   const server = await startTestServer();
@@ -63,6 +65,30 @@ test("a dry run writes nothing, and leased keys are imported only on request", a
   assert.equal(await client.kv.get("a/leased"), undefined);
   await mustRun(["import", "-", "--leased"], file);
   assert.deepEqual(await contentOf("a/"), original);
+});
+
+test("a key that has a lease is overwritten only on request", async (t) => {
+  const { client, mustRun } = await start(t);
+  await client.kv.put("k", "old", { leaseId: (await client.lease.grant({ ttl: "60s" })).id });
+  const file = '{"key":"k","value":"new"}\n{"end":1}';
+  assert.equal(JSON.parse(await mustRun(["import", "-"], file)).counts.leased, 1);
+  assert.equal((await client.kv.get("k"))?.value, "old");
+  await mustRun(["import", "-", "--leased", "--max-txn-ops=2"], file);
+  assert.equal((await client.kv.get("k"))?.value, "new");
+});
+
+test("an export fails if its output cannot be written", async (t) => {
+  const { endpoint } = await start(t);
+  const output = new Writable({ write: (_, __, done) => done(new Error("ENOSPC")) });
+  const [input, errors] = [new PassThrough(), new PassThrough()];
+  const status = await runClient(["export", "", `--endpoints=${endpoint}`], {
+    input,
+    output,
+    errors,
+    environment: longTimeouts,
+  });
+  assert.notEqual(status, 0);
+  assert.match(String(errors.read()), /failed to write the output: ENOSPC/);
 });
 
 const files = {

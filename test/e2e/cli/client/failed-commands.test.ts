@@ -42,7 +42,7 @@ const samples: { readonly [command: string]: Sample | readonly Sample[] } = {
   "lease grant": { args: "1000" },
   "lease revoke": { args: "$ID", prepare: ["lease grant 1000"] },
   "lease keep-alive": { args: "$ID --once", prepare: ["lease grant 1000"], mayNotChange: true },
-  import: { args: "--add-prefix=i$N/", input: '{"key":"k","value":"v"}\n{"end":1}\n' },
+  import: { args: "- --add-prefix=i$N/", input: '{"key":"k","value":"v"}\n{"end":1}\n' },
   undo: { args: "--prefix=u$N --to=$BEFORE --from=$AFTER --yes", prepare: ["put u$N v"] },
   lock: [{ args: "l$N" }, { args: "l$N -- true" }],
   elect: { args: "e$N me" },

@@ -37,6 +37,15 @@ test("a default keeps 0 and false, and a section prints a value as written", () 
     [0, false, "no", 1, null, undefined].map((a) => withDefault({ a })),
     ["0", "false", "no", "1", "80", "80"],
   );
+  for (const value of [".", "a", "json .", "json a"]) {
+    const sections = [`{{#a}}{{${value}}}{{/a}}`, "{{^a}}80{{/a}}"];
+    for (const template of [sections.join(""), sections.toReversed().join("")])
+      assert.deepEqual(
+        [0, false, null].map((a) => parseTemplate(template)({ a })),
+        ["0", "false", "80"],
+        template,
+      );
+  }
   const line = parseTemplate("{{#a}}set {{.}}{{/a}}{{^a}}unset{{/a}}");
   assert.deepEqual(
     [0, "off", false].map((a) => line({ a })),
