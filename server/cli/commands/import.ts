@@ -105,7 +105,7 @@ async function runPass(context: CommandContext, entries: readonly Entry[], until
     bar.update(done / entries.length, `${done} of ${entries.length} keys`);
   };
   const maxTxnOps = Number(context.flags.integer("max-txn-ops"));
-  if (maxTxnOps < 2) throw badArguments("invalid --max-txn-ops: it must be at least 2");
+  if (maxTxnOps < 4) throw badArguments("invalid --max-txn-ops: it must be at least 4");
   const options = { maxTxnOps, withLeased: context.flags.boolean("leased"), call: context.callOptions, onProgress };
   try {
     return await importKeys(client, entries, until === undefined ? options : { ...options, until });

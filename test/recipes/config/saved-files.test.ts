@@ -100,7 +100,7 @@ test("a name in a file that the schema does not read is reported, and one that i
   const warnings = t.mock.method(process, "emitWarning", () => undefined);
   const defaults = z.object({ port: z.number().default(1) });
   await using _ = await loadConfig({ schema: defaults, sources: [fileSource(fileWith(t, "PROT=2\n"))] });
-  assert.match(warnings.mock.calls.map((call) => String(call.arguments[0])).join(), /did you mean PORT/);
+  assert.match(warnings.mock.calls.map((call) => String(call.arguments[0])).join(), /does not read.*variable PROT/);
   const twice = fileSource(fileWith(t, "PORT=2\nport=3\n"));
   await assert.rejects(loadConfig({ schema: defaults, sources: [twice] }), /conflicts with/);
 });

@@ -50,7 +50,7 @@ export async function importKeys(
   const wanted = options.withLeased ? entries : entries.filter(({ isLeased }) => !isLeased);
   counts.leased = entries.length - wanted.length;
   let revision = Number.POSITIVE_INFINITY;
-  const limits = { ...batchLimits, maxItems: Math.min(batchLimits.maxItems, (options.maxTxnOps ?? Infinity) - 1) };
+  const limits = { ...batchLimits, maxItems: Math.min(batchLimits.maxItems, (options.maxTxnOps ?? Infinity) - 3) };
   for await (const batch of batchesOf(wanted, limits, ({ key, value }) => key.length + value.length)) {
     const done = await importBatch(client, batch, options);
     revision = Math.min(revision, done.revision);
@@ -104,7 +104,8 @@ async function compareBatch(
   const comparisons = batch.map(({ key, value }) => {
     const name = bytesOf(key);
     const isSame = compare(name).value("==", value, { codec: bytesCodec });
-    return client.txn().if(isSame).else(op.keys(name)).asOp();
+    const hasLease = client.txn().if(compare(name).leaseId("!=", 0n)).asOp();
+    return client.txn().if(isSame).else(op.keys(name), hasLease).asOp();
   });
   const { responses, revision } = await client
     .txn()
@@ -113,10 +114,10 @@ async function compareBatch(
   const compared = batch.map((entry, index): Compared => {
     const { succeeded, responses: found } = responses[index]!;
     if (succeeded) return { entry, kind: "same", modRevision: 0n };
-    const info = (found as readonly (readonly KeyInfo[])[])[0]?.[0];
+    const [[info], hasLease] = found as unknown as readonly [readonly KeyInfo[], { readonly succeeded: boolean }];
     const modRevision = info?.modRevision ?? 0n;
     // The value would expire with the lease, and without the lease, a lock or registration would never end.
-    if (!withLeased && info !== undefined && info.leaseId !== 0n) return { entry, kind: "leased", modRevision };
+    if (!withLeased && hasLease.succeeded) return { entry, kind: "leased", modRevision };
     const isNewer = until !== undefined && modRevision > BigInt(until);
     return { entry, kind: isNewer ? "newer" : info === undefined ? "new" : "different", modRevision };
   });

@@ -73,7 +73,7 @@ test("a key that has a lease is overwritten only on request", async (t) => {
   const file = '{"key":"k","value":"new"}\n{"end":1}';
   assert.equal(JSON.parse(await mustRun(["import", "-"], file)).counts.leased, 1);
   assert.equal((await client.kv.get("k"))?.value, "old");
-  await mustRun(["import", "-", "--leased", "--max-txn-ops=2"], file);
+  await mustRun(["import", "-", "--leased", "--max-txn-ops=4"], file);
   assert.equal((await client.kv.get("k"))?.value, "new");
 });
 

@@ -3,9 +3,9 @@
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { rpcMethods } from "../../../../sdk/internal.ts";
-import { splitWords } from "../../../../server/cli/client/txn-grammar.ts";
 import { repositoryRoot } from "../../../support/paths.ts";
 import { type ProcessResult, runInProcess, runProgram } from "../run-program.ts";
+import { shellWords } from "../shell-words.ts";
 
 export interface Row {
   /** The line's source text. */
@@ -33,8 +33,8 @@ export function readRows(): readonly Row[] {
       const [command = "", input] = body.split(" <<< ");
       return {
         text,
-        args: splitWords(command),
-        input: input === undefined ? "" : (splitWords(input)[0] ?? ""),
+        args: shellWords(command),
+        input: input === undefined ? "" : (shellWords(input)[0] ?? ""),
         isLocal: kind === "local",
         message: /^proto (\S+)$/.exec(kind)?.[1],
       };

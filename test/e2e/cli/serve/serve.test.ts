@@ -484,15 +484,15 @@ test("client commands load no server modules, and a member loads no unused modul
   const dir = scratch(t);
   const { flags, url } = await planMember(join(dir, "d"));
   const client = await modulesOf(["--endpoints", url, "--dial-timeout=1ms", "get", "a"], dir);
-  // The CLI shares four string helpers with the server. They import nothing else from it.
+  // The CLI shares a few string helpers with the server. They import nothing else from it.
   const inServer =
-    /loads .*(\/lmdb\/|\/prom-client\/|\/yaml\/|\/dist\/server\/(?!cli|config|pki\/pki-paths|lib\/(byte-string|edit-distance|escape-controls|go-text|lossless-utf8)\.js)|\/dist\/recipes\/)/;
+    /loads .*(\/lmdb\/|\/prom-client\/|\/yaml\/|\/dist\/server\/(?!cli|config|pki\/pki-paths|lib\/(byte-string|edit-distance|escape-controls|go-text|lossless-utf8|user-input)\.js)|\/dist\/recipes\/)/;
   assert.doesNotMatch(client, inServer);
   const member = await modulesOf(flags, dir, readyText);
   assert.match(member, /loads .*\/dist\/server\/server\.js/);
   // A member shares a few helpers with the SDK. The check of --service-prefix needs its errors, but no client.
   assert.doesNotMatch(
     member,
-    /loads .*(\/yaml\/|\/dist\/sdk\/(?!(errors|version|internal\/(abort|async-context|atomic-file|backoff|clock|copies|escape-controls|heap|json-fields|loopback|own-address|random|redact-url|renewable-certificate|service-prefix|shell-quote|transient-map))\.js)|\/dist\/recipes\/|\/dist\/server\/cli\/(client|commands|printers)\/(?!parse-command|global-flags|command-error|command-description))/,
+    /loads .*(\/yaml\/|\/dist\/sdk\/(?!(errors|version|internal\/(abort|async-context|atomic-file|backoff|clock|copies|escape-controls|heap|json-fields|loopback|own-address|pem|random|redact-url|renewable-certificate|service-prefix|shell-quote|text|transient-map|value-syntax))\.js)|\/dist\/recipes\/|\/dist\/server\/cli\/(client|commands|printers)\/(?!parse-command|read-input|global-flags|command-error|command-description))/,
   );
 });

@@ -2,7 +2,6 @@
 import { mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { splitWords } from "../../../../server/cli/client/txn-grammar.ts";
 import { freePorts } from "../../../support/free-ports.ts";
 import { quorateProgram, repositoryRoot } from "../../../support/paths.ts";
 import { launch, type TestProcess } from "../../../support/process.ts";
@@ -15,6 +14,7 @@ import {
   runProgram,
   runQuorate,
 } from "../run-program.ts";
+import { shellWords } from "../shell-words.ts";
 import { curl } from "./curl.ts";
 import { Machine, type ServerProgram } from "./machine.ts";
 
@@ -51,7 +51,7 @@ export function readSteps(): readonly Step[] {
         text,
         at: found["at"]!,
         command: found["command"]!,
-        input: splitWords(found["input"] ?? "")[0] ?? "",
+        input: shellWords(found["input"] ?? "")[0] ?? "",
         isEventual: found["eventually"] !== undefined,
         maxLines: found["lines"] === undefined ? undefined : Number(found["lines"]),
         isBackground: found["background"] !== undefined,
@@ -112,7 +112,7 @@ export class Session implements AsyncDisposable {
   }
 
   async type(step: Step): Promise<CommandResult> {
-    const words = splitWords(step.command).map((word) => this.#fill(word));
+    const words = shellWords(step.command).map((word) => this.#fill(word));
     const machines = (step.at === "all" ? founders : [step.at]).map((name) => this.#machines.get(name)!);
     const done: CommandResult = { status: 0, stdout: "", error: "" };
     if (words[0] === "start" || words[0] === "stop") {
@@ -128,7 +128,7 @@ export class Session implements AsyncDisposable {
       this.#background = undefined;
       return this.#compared(await running.lines(step.maxLines!));
     }
-    if (this.#tools.etcd === undefined) words.push(...splitWords(step.ourFlags));
+    if (this.#tools.etcd === undefined) words.push(...shellWords(step.ourFlags));
     const isFileCommand = words[0] === "snapshot" && words[1] !== "save";
     if (!isFileCommand) words.unshift(`--endpoints=${machines.map(({ options }) => options.clientUrl).join()}`);
     const program = this.#tools.etcd?.[isFileCommand ? "etcdutl" : "etcdctl"];
