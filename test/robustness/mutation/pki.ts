@@ -89,7 +89,7 @@ export const revocationMutants: readonly Mutant[] = [
     name: "pki/renewal-escapes-revocation",
     description: "A renewal gets a new issue time, so the revocation of a user does not cover renewals in the overlap.",
     file: "server/pki/client-certificates.ts",
-    line: "const firstIssuedMs = firstIssuedMsOf(current.serialNumber);",
-    broken: "const firstIssuedMs = nowMs;",
+    line: "firstIssuedMs: firstIssuedMsOf(current.serialNumber),",
+    broken: "",
   },
 ];

@@ -329,8 +329,11 @@ test("S3 and STS are reached through HTTPS_PROXY unless NO_PROXY lists them, and
   assert.deepEqual(await list(direct, { HTTPS_PROXY: "", AWS_ENDPOINT_URL_STS: direct }), []);
   await assert.rejects(list("https://other.test"), /does not match/);
   await assert.rejects(list("https://s3.test", { AWS_CA_BUNDLE: "" }), /self.signed/);
-  await assert.rejects(list(direct, { AWS_CA_BUNDLE: join(dir, "token") }), /AWS_CA_BUNDLE has no PEM certificate/);
-  await assert.rejects(list(direct, { AWS_CA_BUNDLE: join(dir, "missing") }), /AWS_CA_BUNDLE is unreadable/);
+  await assert.rejects(
+    list(direct, { AWS_CA_BUNDLE: join(dir, "token") }),
+    /AWS_CA_BUNDLE .*token: expected a certificate/,
+  );
+  await assert.rejects(list(direct, { AWS_CA_BUNDLE: join(dir, "missing") }), /AWS_CA_BUNDLE .*missing: ENOENT/);
   // A member opens its location when it starts.
   await assert.doesNotReject(withLocation("s3://backups", async () => undefined));
   await assert.rejects(list(direct, { HTTPS_PROXY: "socks5://a:b@c" }), /: HTTPS_PROXY is not an http or https URL$/);
