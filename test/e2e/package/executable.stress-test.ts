@@ -53,7 +53,7 @@ test("it has a checksum, its version, help, completion and the licenses", async 
   await mustRun("sha256sum", ["-c", `${basename(executable)}.sha256`], { cwd: buildDir });
   const { quorate } = host(t);
   const commit = readFileSync(join(repositoryRoot, "dist", "server", "git-sha.txt"), "utf8").slice(0, 7);
-  assert.match(await quorate("--version"), new RegExp(`Git SHA: ${commit}.*Node.js Version: v24`, "s"));
+  assert.match(await quorate("--version"), new RegExp(`Git SHA: ${commit}.*Node.js Version: v26`, "s"));
   assert.match(await quorate("serve", "--help"), /--data-dir/);
   assert.match(await quorate("get", "--help"), /--prefix/);
   assert.match(await quorate("completion", "bash"), /complete .*quorate/);
