@@ -2,7 +2,8 @@
 //
 // - dist/quorate-client is the code of that package. Its entry points share one bundle, and ES module wrappers
 //   re-export it, so each class exists once. dist/node_modules links to it, so that the examples import it by name.
-// - dist/commonjs is the test server, for environments that cannot require an ES module.
+// - dist/commonjs is part of the `quorate` package. It has a copy of the client, and the test server for environments that
+//   cannot require an ES module.
 import { cpSync, mkdirSync, readdirSync, readFileSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
 import { dirname, join, relative } from "node:path";
 import { fileURLToPath } from "node:url";
@@ -193,4 +194,10 @@ export async function buildCommonjs() {
   for (const dir of [clientDir, testingDir, join(dist, "node_modules")]) rmSync(dir, { recursive: true, force: true });
   await buildClient();
   await buildTestServer();
+}
+
+/** Call this once the declarations exist. The manifest stays behind, because some bundlers would obey its `exports`. */
+export function copyClientToMainPackage() {
+  for (const name of readdirSync(clientDir).filter((file) => file !== "package.json"))
+    cpSync(join(clientDir, name), join(testingDir, name));
 }

@@ -7,7 +7,7 @@ import { mkdirSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { CompilerState, Extractor, ExtractorConfig } from "@microsoft/api-extractor";
-import { clientDir, exportedValues, testServerBundle } from "./build-commonjs.mjs";
+import { clientDir, copyClientToMainPackage, exportedValues, testServerBundle } from "./build-commonjs.mjs";
 
 const root = join(dirname(fileURLToPath(import.meta.url)), "..");
 const dist = join(root, "dist");
@@ -133,4 +133,5 @@ export function buildTypes() {
   extract(independentEntries);
   for (const entry of frameworkEntries) importClientByName(entry);
   extract(frameworkEntries);
+  copyClientToMainPackage();
 }

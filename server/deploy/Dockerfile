@@ -6,7 +6,7 @@ COPY . .
 RUN --mount=type=cache,target=/root/.npm npm run build
 # Removes the development dependencies except the AWS SDK, which S3 backups need. `npm ci` installs only what the lockfile
 # pins, whereas `npm install NAME` would take the latest release.
-RUN --mount=type=cache,target=/root/.npm npm pkg delete peerDependencies peerDependenciesMeta \
+RUN --mount=type=cache,target=/root/.npm npm pkg delete peerDependencies peerDependenciesMeta scripts.prepare workspaces \
     && for name in @aws-sdk/client-s3 @aws-sdk/lib-storage; do \
          npm pkg set "dependencies.$name=$(node -p "require('./package.json').devDependencies['$name']")" \
          && npm pkg delete "devDependencies.$name" || exit; \

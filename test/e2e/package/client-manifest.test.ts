@@ -18,7 +18,7 @@ test("the client has the version, license, engines and dependency versions of th
 
 test("the root package exports the client's entry points, with their peers", () => {
   const { "./package.json": _, ...entries } = client.exports;
-  const moved = JSON.parse(JSON.stringify(entries).replaceAll(':"./', ':"./dist/quorate-client/'));
+  const moved = JSON.parse(JSON.stringify(entries).replaceAll(':"./', ':"./dist/commonjs/'));
   assert.partialDeepStrictEqual(root.exports, moved);
   assert.partialDeepStrictEqual(root.peerDependencies, client.peerDependencies);
   assert.partialDeepStrictEqual(root.peerDependenciesMeta, client.peerDependenciesMeta);
