@@ -62,7 +62,7 @@ export const renewalMutants: readonly Mutant[] = [
     name: "pki/renews-during-rotation",
     description: "A thief of the old CA keys obtains a certificate while the CAs are being replaced.",
     file: "server/services/grpc/certificate-renewal.ts",
-    line: "if (pki.tokenAuthority().isRotating)",
+    line: "if (!allowsRotation && pki.tokenAuthority().isRotating)",
     broken: "if (false)",
   },
   {

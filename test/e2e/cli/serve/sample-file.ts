@@ -81,7 +81,8 @@ socket-options: {reuse-port: true, reuse-address: true}
 function textOf({ name, type, default: preset }: Flag): string {
   if (name === "strict-reconfig-check") return "false";
   if (name === "initial-cluster" || name === "data-dir" || preset === "") return "";
-  // Durations in the file are nanoseconds.
+  // Only the durations that etcd has may be nanoseconds.
+  if (["max-session-ttl", "history-retention", "backup-interval"].includes(name)) return "5s";
   if (type === "duration") return preset.startsWith("0") ? "0" : "5000000000";
   return `'${preset}'`;
 }

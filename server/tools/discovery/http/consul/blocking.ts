@@ -16,7 +16,8 @@ export function parseIndex(text: string | null): bigint {
 
 /** Parses a duration in Go's syntax, such as `1m30s`. An empty string is 0, and a negative or invalid one `undefined`. */
 export function parseConsulDurationMs(text: string): number | undefined {
-  return text.startsWith("-") ? undefined : parseDurationMs(text || "0");
+  // Consul has no unit for days.
+  return /^-|d/.test(text) ? undefined : parseDurationMs(text || "0");
 }
 
 /** Returns how old the data of a response may be: 0 with `consistent`, and no limit by default. */
