@@ -53,7 +53,7 @@ test("importing the SDK loads neither the server nor the gRPC packages", () => {
     "the list of loaded files is empty",
   );
   const packages = new Set(loaded.map((url) => /node_modules\/((?:@[^/]+\/)?[^/]+)/.exec(url)?.[1]).filter(Boolean));
-  assert.deepEqual([...packages], ["@bufbuild/protobuf"]);
+  assert.deepEqual([...packages].sort(), ["@bufbuild/protobuf", "@exodus/bytes"]);
   assert(!loaded.some((url) => url.includes("/dist/server/")), "the SDK loads a part of the server");
 });
 

@@ -115,7 +115,7 @@ for (const target of targets()) {
       const byFunction = async (): Promise<TlsOptions> => current;
       await using fromFiles = await connect({ endpoints: endpoint, tls: renewed, ...lazily });
       await using fromFunction = await connect({ endpoints: endpoint, tls: byFunction, ...lazily });
-      assert.match(await failureOf(fromFiles), /tls\.certFile: .*new\.pem/);
+      assert.match(await failureOf(fromFiles), /tls\.certFile .*new\.pem/);
       assert.match(await failureOf(fromFunction), /tls\.cert and tls\.key/);
       writeFileSync(renewed.certFile, testCertificate);
       writeFileSync(renewed.keyFile, testKey);

@@ -104,7 +104,7 @@ test("tls: invalid options are rejected at startup", async () => {
   await assert.rejects(make({ minVersion: "TLS1.3", cipherSuites: ["TLS_AES_128_GCM_SHA256"] }), /only TLS1.3/);
   await assert.rejects(make({ cipherSuites: ["TLS_NOTHING"] }), /unexpected TLS cipher suite "TLS_NOTHING"/);
   await assert.rejects(make({ allowedCommonNames: ["a"], allowedHostnames: ["b"] }), /mutually exclusive/);
-  await assert.rejects(make({ keyFile: other.keyFile }), /key values mismatch/);
+  await assert.rejects(make({ keyFile: other.keyFile }), /--key-file .*not the key of the first certificate/);
   await assert.rejects(make({ certFile: "/nowhere" }), /ENOENT/);
   await assert.rejects(make({ crlFile: server.certFile }), /contains no revocation list/);
 });

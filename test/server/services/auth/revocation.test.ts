@@ -103,6 +103,7 @@ function createUnreadStream() {
   const stream = hub.openStream(() => undefined);
   const rights = new WatchAuthorizer({ hub, interceptor, logger: silentLogger }, stream, {
     metadata: new Map(Object.entries({ token: "t" })),
+    connection: {},
   } as unknown as CallContext);
   const watch = (watchId: bigint): void => {
     const wants = { wantsPuts: true, wantsDeletes: true, wantsPrevious: false, wantsProgress: false };
