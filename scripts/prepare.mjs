@@ -234,11 +234,12 @@ const has = (flag) => process.argv.includes(flag);
 if (has("--unless-installing") && isInstallingHere()) process.exit(0);
 const needsPackage = !has("--program");
 const needsTests = needsPackage && !has("--package");
+const [ofLockfile, ofProduct] = [installDigest(), programDigest()];
 const isBuilt =
-  isCurrent(installStamp, installDigest()) &&
-  isCurrent(programStamp, programDigest()) &&
-  (!needsPackage || isCurrent(packageStamp, programDigest())) &&
-  (!needsTests || (isCurrent(toolsStamp, installDigest()) && isCurrent(buildStamp, buildDigest())));
+  isCurrent(installStamp, ofLockfile) &&
+  isCurrent(programStamp, ofProduct) &&
+  (!needsPackage || isCurrent(packageStamp, ofProduct)) &&
+  (!needsTests || (isCurrent(toolsStamp, ofLockfile) && isCurrent(buildStamp, buildDigest())));
 if (has("--force-build") || !isBuilt) {
   await lock();
   // Each step checks again, because the previous holder of the lock may have done it.

@@ -20,7 +20,7 @@ export function parseEnvFile(source: string): { readonly [name: string]: string 
   for (take(filler); offset < text.length; take(filler)) {
     const start = offset;
     const invalid = (reason: string): TypeError => new TypeError(`line ${lineAt(text, start)}: ${reason}`);
-    const [, name, space = "", written = ""] = take(assignment) ?? [];
+    const [line = "", name, space = "", written = ""] = take(assignment) ?? [];
     if (name === undefined) throw invalid("expected NAME=value; for another format, pass `parse`");
     if (take(lineEnd) === null) throw invalid("text follows the closing quote; use the other kind of quotes");
     if (variables.has(name)) throw invalid("duplicate name; remove one of the two");
@@ -28,7 +28,7 @@ export function parseEnvFile(source: string): { readonly [name: string]: string 
     const value = isQuoted ? written.slice(1, -1) : (space + written).replace(/[ \t]#.*/, "").trim();
     if (value === "" && /^#\S/.test(written))
       throw invalid("the value would be empty; quote a value that starts with #");
-    if (!isQuoted && /^export\s/.test(text.slice(start, start + 7)) && /\s\w+=/.test(value))
+    if (!isQuoted && /^export\s/.test(line) && /\s\w+=/.test(value))
       throw invalid("a shell would read several variables; put each on its own line, or quote the value");
     const ambiguity = describeAmbiguity(isQuoted ? written[0]! : "", value);
     if (ambiguity !== undefined) throw invalid(ambiguity);

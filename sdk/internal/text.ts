@@ -11,6 +11,9 @@ export function decodeText(bytes: Uint8Array): string | undefined {
   return text.includes("\uFFFD") && !isUtf8(bytes) ? undefined : text;
 }
 
+const notText = (): TypeError =>
+  new TypeError("it is not UTF-8 text; save text as UTF-8, and encode binary data with base64");
+
 /**
  * Returns the text of a file.
  *
@@ -20,5 +23,11 @@ export function decodeFile(bytes: Uint8Array): string {
   const text = decodeText(bytes);
   // UTF-16 without a byte order mark is usually valid UTF-8, with a NUL beside each letter.
   if (text !== undefined && !text.includes("\0")) return text;
-  throw new TypeError("it is not UTF-8 text; save text as UTF-8, and encode binary data with base64");
+  throw notText();
+}
+
+/** Like {@link decodeFile}, for a value that is stored byte for byte. It keeps a byte order mark, and refuses UTF-16. */
+export function decodeExactly(bytes: Uint8Array): string {
+  if (isUtf8(bytes)) return Buffer.from(bytes).toString();
+  throw notText();
 }

@@ -1,5 +1,5 @@
 export { decodePem, type PemKind } from "../../sdk/internal/pem.ts";
-export { decodeFile, decodeLossily } from "../../sdk/internal/text.ts";
+export { decodeExactly, decodeFile, decodeLossily } from "../../sdk/internal/text.ts";
 export {
   describeStrayLineEnd,
   parseDurationMs,

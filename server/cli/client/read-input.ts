@@ -1,6 +1,5 @@
 // Reads the files and the standard input of a command, up to a limit. A pipe or a device has no size to check beforehand.
 
-import { isUtf8 } from "node:buffer";
 import { closeSync, openSync, readSync } from "node:fs";
 import { decodeFile, decodePem, type PemKind } from "../../lib/user-input.ts";
 import { badArguments, CommandError, exitStatus } from "./command-error.ts";
@@ -53,22 +52,19 @@ function reading<Result>(name: string, read: () => Result): Result {
 }
 
 /** Reads a file that the command line names. @throws CommandError if it is unreadable, too large or not text. */
-export const readTextFile = (path: string, maxBytes?: number): string =>
-  reading(path, () => decodeFile(readLimitedFile(path, maxBytes)));
+export const readTextFile = (path: string, maxBytes?: number, decode = decodeFile): string =>
+  reading(path, () => decode(readLimitedFile(path, maxBytes)));
 
 /** Like {@link readTextFile}, but the path `-` stands for `input`. */
-export async function readText(input: NodeJS.ReadableStream, path: string, maxBytes?: number): Promise<string> {
-  if (path !== "-") return readTextFile(path, maxBytes);
+export async function readText(
+  input: NodeJS.ReadableStream,
+  path: string,
+  maxBytes?: number,
+  decode = decodeFile,
+): Promise<string> {
+  if (path !== "-") return readTextFile(path, maxBytes, decode);
   const bytes = await readStdin(input, maxBytes);
-  return reading("stdin", () => decodeFile(bytes));
-}
-
-/** Like {@link readText}, for a value that is stored byte for byte. It keeps a byte order mark, and refuses UTF-16. */
-export async function readExactText(input: NodeJS.ReadableStream, path: string, maxBytes?: number): Promise<string> {
-  const bytes = path === "-" ? await readStdin(input, maxBytes) : reading(path, () => readLimitedFile(path, maxBytes));
-  if (isUtf8(bytes)) return bytes.toString();
-  const cause = "it is not UTF-8 text; save text as UTF-8, and encode binary data with base64";
-  throw new CommandError(`failed to read ${path === "-" ? "stdin" : path}: ${cause}`, exitStatus.invalidInput);
+  return reading("stdin", () => decode(bytes));
 }
 
 /**

@@ -48,8 +48,12 @@ const malformed = (path: string, cause: string): CommandError =>
   );
 
 /** Returns the text of a file, or of stdin if `path` is `-`. The limit is far above that of a release. */
-export async function readInput({ io }: CommandContext, path: string, read = readText): Promise<string> {
-  const text = await read(io.input, path, maxYamlBytes);
+export async function readInput(
+  { io }: CommandContext,
+  path: string,
+  decode?: (bytes: Uint8Array) => string,
+): Promise<string> {
+  const text = await readText(io.input, path, maxYamlBytes, decode);
   // An empty input usually means that the command before the pipe failed.
   if (text.trim() === "") throw malformed(path, "it is empty");
   return text;

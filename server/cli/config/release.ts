@@ -11,12 +11,12 @@ import {
 } from "../../../recipes/index.ts";
 import { encryptionKeysVariable, parseSetting, requirePath } from "../../../recipes/internal.ts";
 import { QuorateError } from "../../../sdk/index.ts";
+import { decodeExactly } from "../../lib/user-input.ts";
 import type { Command } from "../client/command.ts";
 import { flag } from "../client/command-description.ts";
 import { badArguments, CommandError, exitStatus } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";
 import { ProgressBar } from "../client/progress-bar.ts";
-import { readExactText } from "../client/read-input.ts";
 import { onStop } from "../client/until-signal.ts";
 import { escapeControls, lines, print } from "../printers/report.ts";
 import { configCommand, keysFlag, readCount, readKeys, readLabels, readPaths } from "./arguments.ts";
@@ -527,7 +527,7 @@ export const releaseCommands: readonly Command[] = [
 ];
 
 async function readValueFile(context: CommandContext, file: string): Promise<string> {
-  const text = await readInput(context, file, readExactText);
+  const text = await readInput(context, file, decodeExactly);
   if (text.startsWith("\uFEFF")) context.warn(`The value from ${file} starts with a byte order mark, which is kept.`);
   return text;
 }

@@ -7,7 +7,7 @@ import { revisionSchema, validate } from "../http/validate.ts";
 import { keyOf } from "../keys/key-id.ts";
 import type { ImportResponse, TransferFormat } from "../shared/transfer.ts";
 import { type Entries, readEntries } from "../transfer/entries.ts";
-import { InvalidFileError } from "../transfer/entry.ts";
+import { checkKeys, InvalidFileError } from "../transfer/entry.ts";
 import { exportKeys } from "../transfer/export-keys.ts";
 import { importKeys } from "../transfer/import-keys.ts";
 
@@ -49,7 +49,9 @@ async function handleImport({ client, body, signal }: RequestContext, isApply: b
 
 function readChunk(text: string, format: TransferFormat, firstLine: number): Entries {
   try {
-    return readEntries(text, format, firstLine);
+    const chunk = readEntries(text, format, firstLine);
+    checkKeys(chunk.entries);
+    return chunk;
   } catch (error) {
     if (!(error instanceof InvalidFileError)) throw error;
     const isArray = format === "jsonl" && firstLine === 1 && text.trimStart().startsWith("[");

@@ -9,7 +9,6 @@ import { storedValue } from "../../diagnostics/index.ts";
 import type { TransferFormat } from "../shared/transfer.ts";
 import {
   base64Field,
-  checkKeys,
   type Entry,
   InvalidFileError,
   knownFields,
@@ -50,7 +49,7 @@ interface Item {
 }
 
 /**
- * Parses a chunk of an import file. The chunk must contain only complete entries.
+ * Parses a chunk of an import file. The chunk must contain only complete entries. The caller runs `checkKeys`.
  *
  * @param firstLine The line of the file at which the chunk starts.
  * @throws InvalidFileError
@@ -65,7 +64,6 @@ export function readEntries(text: string, format: TransferFormat, firstLine = 1)
       else entries.push(toEntry(value));
     });
   }
-  checkKeys(entries);
   return { entries, end };
 }
 

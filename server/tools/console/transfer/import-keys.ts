@@ -50,6 +50,7 @@ export async function importKeys(
   const wanted = options.withLeased ? entries : entries.filter(({ isLeased }) => !isLeased);
   counts.leased = entries.length - wanted.length;
   let revision = Number.POSITIVE_INFINITY;
+  // The transactions that `compareBatch` nests in a batch count towards the limit.
   const limits = { ...batchLimits, maxItems: Math.min(batchLimits.maxItems, (options.maxTxnOps ?? Infinity) - 3) };
   for await (const batch of batchesOf(wanted, limits, ({ key, value }) => key.length + value.length)) {
     const done = await importBatch(client, batch, options);
