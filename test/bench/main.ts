@@ -9,6 +9,7 @@ import { fetchUsage, runFetch } from "./fetch/fetch.ts";
 import { fleetUsage, runFleet } from "./fleet/fleet.ts";
 import { growthUsage, runGrowth } from "./growth/growth.ts";
 import { idleUsage, runIdle } from "./idle/idle.ts";
+import { jobsUsage, runJobs } from "./jobs/jobs.ts";
 import { leasesUsage, runLeases } from "./leases/leases.ts";
 import { locksUsage, runLocks } from "./locks/locks.ts";
 import { memoryUsage, runMemory } from "./memory/memory.ts";
@@ -23,6 +24,7 @@ import { runShards, shardsUsage } from "./shards/shards.ts";
 const benchmarks = new Map([
   ["realistic", { run: runRealistic, usage: realisticUsage }],
   ["record", { run: runRecord, usage: recordUsage }],
+  ["jobs", { run: runJobs, usage: jobsUsage }],
   ["sdk", { run: runSdk, usage: sdkUsage }],
   ["contention", { run: runContention, usage: contentionUsage }],
   ["cli", { run: runCli, usage: cliUsage }],

@@ -28,3 +28,13 @@ export function numberOf(flag: string, text: string, min: number): number {
   }
   return value;
 }
+
+/** Returns the `choices` that a comma-separated list names in any case, or all of them without a list. */
+export function selectionOf<T extends string>(flag: string, list: string | undefined, choices: readonly T[]): T[] {
+  if (list === undefined) return [...choices];
+  return [...new Set(listOf(list.toLowerCase()))].map((name) => {
+    const choice = choices.find((each) => each.toLowerCase() === name);
+    if (choice === undefined) throw new UsageError(`--${flag} ${name}: one of ${choices.join(", ")} is needed`);
+    return choice;
+  });
+}

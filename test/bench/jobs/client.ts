@@ -1,0 +1,31 @@
+// A client process of the `jobs` benchmark. It runs rows side by side, and prints their figures as JSON.
+import type { Access } from "../systems/system.ts";
+import { rows } from "./rows.ts";
+import type { OpenStore, Store } from "./stores/store.ts";
+
+export interface Request {
+  readonly access: Access;
+  readonly rowNames: readonly string[];
+  readonly durationMs: number;
+}
+
+const { access, rowNames, durationMs } = JSON.parse(process.argv[2]!) as Request;
+const stores: Store[] = [];
+
+async function open(): Promise<Store> {
+  // The import is part of the row `startup`.
+  const library: { open: OpenStore } = await import(`./stores/${access.kind}.js`);
+  const store = await library.open(access);
+  stores.push(store);
+  return store;
+}
+
+// Some libraries do not keep the process alive while they wait for an event.
+setInterval(() => undefined, 60_000);
+const selected = rows.filter(({ name }) => rowNames.includes(name));
+const figures = await Promise.all(
+  selected.map((row) => row.measure({ open, name: `${row.name}-${process.pid}`, durationMs })),
+);
+// Callers close before the owner of their instances, so that they do not follow its removals.
+for (const store of stores.reverse()) await store.close();
+process.stdout.write(JSON.stringify(figures), () => process.exit());

@@ -1,0 +1,79 @@
+// The systems that `jobs` and `features` compare, of which one runs at a time.
+import { mkdtempSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join, resolve } from "node:path";
+import { repositoryRoot } from "../../support/paths.ts";
+import { mustRun } from "../../support/process.ts";
+import { describeMachine } from "../lib/machine.ts";
+import type { Results } from "../realistic/results.ts";
+import { etcdTarget, quorateTarget } from "../target.ts";
+import { startConsul } from "./consul.ts";
+import { startMembers } from "./etcd-api.ts";
+import type { Access, Site, System } from "./system.ts";
+import { startZooKeeper } from "./zookeeper.ts";
+
+export type SystemName = "Quorate" | "baseline" | "etcd" | "Consul" | "ZooKeeper";
+
+interface Locations {
+  /** Another built checkout. */
+  readonly baseline?: string | undefined;
+  /** The directory of etcd. Default: that of `scripts/get-etcd 3.7`. */
+  readonly etcd?: string | undefined;
+}
+
+async function startCheckout(checkout: string, site: Site): Promise<System> {
+  const system = await startMembers(quorateTarget("quorate", join(checkout, "dist/bin/quorate.js")), checkout, site);
+  const commit = await mustRun("git", ["describe", "--always", "--dirty"], { cwd: checkout });
+  return { ...system, version: `${system.version} (${commit.stdout.trim()})` };
+}
+
+const starters: { readonly [Name in SystemName]: (site: Site, locations: Locations) => Promise<System> } = {
+  Quorate: (site) => startCheckout(repositoryRoot, site),
+  baseline: (site, { baseline }) => startCheckout(resolve(baseline!), site),
+  async etcd(site, { etcd }) {
+    const directory = etcd ?? (await mustRun(join(repositoryRoot, "scripts/get-etcd"), ["3.7"])).stdout.trim();
+    return startMembers(etcdTarget(directory), resolve(directory), site);
+  },
+  Consul: startConsul,
+  ZooKeeper: startZooKeeper,
+};
+
+export class Systems implements AsyncDisposable {
+  /** Has the machine and the versions, and no samples at first. */
+  readonly results: Results;
+  readonly #site: Site;
+  readonly #systems = new Map<SystemName, System>();
+
+  constructor() {
+    const workDir = mkdtempSync(join(tmpdir(), "quorate-bench-"));
+    this.#site = { workDir, started: [] };
+    this.results = { machine: describeMachine(workDir), servers: {}, samples: {} };
+    // The servers are killed on exit too. A suspended one would otherwise stay forever.
+    process.once("exit", () => rmSync(workDir, { recursive: true, force: true, maxRetries: 3 }));
+    for (const signal of ["SIGINT", "SIGTERM"]) process.once(signal, () => process.exit(1));
+  }
+
+  /** Starts each system, and leaves it suspended. */
+  async start(names: readonly SystemName[], locations: Locations): Promise<void> {
+    for (const name of names) {
+      const system = await starters[name](this.#site, locations);
+      this.#systems.set(name, system);
+      this.results.servers[name] = system.version;
+      await this.turn(name, async () => undefined);
+    }
+  }
+
+  /** Runs `work` while all other systems are suspended. */
+  async turn<T>(name: SystemName, work: (access: Access) => Promise<T>): Promise<T> {
+    const system = this.#systems.get(name)!;
+    try {
+      return await work(await system.resume());
+    } finally {
+      await system.suspend();
+    }
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    await Promise.all(this.#site.started.map((server) => server[Symbol.asyncDispose]()));
+  }
+}
