@@ -164,6 +164,7 @@ export async function openMemberCore<T extends Transport>(options: MemberCoreOpt
       if (isDamage(error)) void recordDamage({ disk, dir }, error).then(options.onFailed);
       else options.onFailed(error);
     }),
+    isAwaited: (entries) => hub.awaits(entries),
     onStateReplaced: () => hub.onStateReplaced(),
     onEvents: (batch) => {
       options.onEvents(batch);

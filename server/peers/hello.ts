@@ -158,11 +158,17 @@ export function unhex(value: unknown): bigint {
 }
 
 function versionsOf(value: unknown): VersionReport {
-  const { min, max, current, build } = Object(value) as VersionReport;
+  const { min, max, current, build, messageTypes } = Object(value) as VersionReport;
   if (![min, max, current].every((version) => Number.isSafeInteger(version) && version > 0)) {
     throw new PeerProtocolError("invalid handshake: malformed feature versions");
   }
-  return { min, max, current, ...(typeof build === "string" && { build }) };
+  return {
+    min,
+    max,
+    current,
+    ...(typeof build === "string" && { build }),
+    ...(typeof messageTypes === "number" && { messageTypes }),
+  };
 }
 
 export function textsOf(value: unknown): readonly string[] {

@@ -15,7 +15,7 @@ import type { Random } from "../lib/random.ts";
 import { ByteReader, PeerProtocolError } from "./byte-buffer.ts";
 import { type Dialled, type DialOptions, dial, isConnectionRefused } from "./dial.ts";
 import type { Hello, HelloPurpose } from "./hello.ts";
-import { readResponse, writeMessage, writeRequest } from "./message-codec.ts";
+import { isDecodable, readResponse, writeMessage, writeRequest } from "./message-codec.ts";
 import { PeerConnection } from "./peer-connection.ts";
 import type { PeerVerifier } from "./peer-verifier.ts";
 import type { PeerVersions, VersionReport } from "./peer-versions.ts";
@@ -135,10 +135,13 @@ export class PeerLink {
       this.#context.onUnreachable(this.#peerId);
       return;
     }
-    const { control, bulk } = this.#state;
-    const urgent = messages.filter((message) => !isBulk(message));
-    this.#sendOn(control, urgent);
-    if (urgent.length < messages.length) this.#sendOn(bulk, messages.filter(isBulk));
+    const { control, bulk, versions } = this.#state;
+    // During a rolling upgrade, the peer may not know a hint, which Raft can do without.
+    this.#sendOn(
+      control,
+      messages.filter((message) => !isBulk(message) && isDecodable(message, versions.messageTypes)),
+    );
+    this.#sendOn(bulk, messages.filter(isBulk));
   }
 
   #sendOn(connection: PeerConnection, messages: readonly Message[]): void {

@@ -1,5 +1,6 @@
 // Feature versions in the peer handshake: rejects peers that cannot run in this cluster, and records what the others support.
 import { checkFeatureVersion, type FeatureVersionRange, initialFeatureVersion } from "../core/state/feature-version.ts";
+import { messageTypeCount } from "./message-codec.ts";
 
 /** What a member reports in every handshake message. */
 export interface VersionReport extends FeatureVersionRange {
@@ -7,6 +8,8 @@ export interface VersionReport extends FeatureVersionRange {
   readonly current: number;
   /** Identifies the member's release and commit. Older members do not report it. */
   readonly build?: string;
+  /** The number of Raft message types that the member decodes; see message-codec.ts. */
+  readonly messageTypes?: number;
 }
 
 /** The report of a dialer that only asks for the member list, or of a rejection that has none. */
@@ -33,7 +36,7 @@ export class PeerVersions {
 
   get own(): VersionReport {
     const { supported, current, build } = this.#options;
-    return { ...supported, current: current(), ...(build !== undefined && { build }) };
+    return { ...supported, current: current(), messageTypes: messageTypeCount, ...(build !== undefined && { build }) };
   }
 
   /**

@@ -29,6 +29,8 @@ export function isWellFormed(message: Message): boolean {
       return isCounter(message.session) && isCounter(message.id);
     case "read-response":
       return isCounter(message.session) && isCounter(message.id) && isCounter(message.index);
+    case "commit-request":
+      return isCounter(message.index);
     case "vote-response":
     case "pre-vote-response":
       return isEntryId(message.committed);

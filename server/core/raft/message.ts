@@ -135,6 +135,9 @@ export type ReadResponseMessage = Envelope & {
   readonly index: number;
 };
 
+/** Follower to leader: asks for the commit index as soon as it reaches `index`. It is a hint, which may be dropped. */
+export type CommitRequestMessage = Envelope & { readonly type: "commit-request"; readonly index: number };
+
 /** Informs a stale leader of the sender's term. Without it, a member with a higher term could never rejoin. */
 export type NewerTermMessage = Envelope & { readonly type: "newer-term" };
 
@@ -154,7 +157,8 @@ export type Message =
   | ProposeRejectedMessage
   | ReadRequestMessage
   | ReadResponseMessage
-  | NewerTermMessage;
+  | NewerTermMessage
+  | CommitRequestMessage;
 
 export type MessageType = Message["type"];
 

@@ -45,7 +45,7 @@ export class Progress {
   needsAppend = true;
   /** The highest commit index sent to the follower. */
   commitSent = 0;
-  /** The commit index that the follower is waiting for, because of its forwarded proposals or reads. */
+  /** The commit index that the follower is waiting for, because of its forwarded proposals, reads or watchers. */
   commitAwaited = 0;
   /** The highest commit index that the follower has reported as durable. Never decreases. */
   durableCommit = 0;

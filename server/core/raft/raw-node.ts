@@ -165,6 +165,16 @@ export class RawNode {
     this.#raft.appendsDue = true;
   }
 
+  /**
+   * Asks the leader not to hold back the commit of the entries that this follower has. Call it after stepping an append.
+   * The request travels with the acknowledgement, so it does not wake the leader.
+   */
+  requestCommit(): void {
+    const { id: from, role, leader: to, term, log } = this.#raft;
+    if (role === "follower" && to !== undefined && log.lastIndex > log.committed)
+      this.#raft.sendAfterAppend({ type: "commit-request", from, to, term, index: log.lastIndex });
+  }
+
   /** Reports that a member is unreachable, so earlier messages to it may have been lost. */
   reportUnreachable(id: MemberId): void {
     const progress = this.#raft.tracker.progress(id);

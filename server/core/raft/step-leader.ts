@@ -67,6 +67,9 @@ export function stepLeader(raft: RaftState, leadership: Leadership, message: Mes
     case "read-request":
       handleReadRequest(raft, message);
       return;
+    case "commit-request":
+      awaitCommit(raft, progress, Math.min(message.index, raft.log.lastIndex));
+      return;
     default:
       // Ignore late vote responses and messages meant for followers.
       return;

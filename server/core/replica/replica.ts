@@ -52,6 +52,8 @@ import { isLeaderRequest, type PeerHandler } from "./transport.ts";
 
 /** Ticks are finer than the heartbeat interval, which spreads out the randomized election timeouts. */
 const ticksPerHeartbeat = 10;
+/** A larger append shows a load under which the next one soon brings the commit index, so it is not worth decoding twice. */
+const maxExaminedEntries = 4;
 
 export class Replica {
   readonly memberId: bigint;
@@ -430,7 +432,7 @@ export class Replica {
     this.proposeInternal({ kind: "alarm", alarm, isRaised }, systemUser);
 
   /** If Raft throws, its state may be half updated. That fails the replica, never just the connection. */
-  #createPeerHandler({ logger, metrics, onRemoved }: ReplicaOptions): PeerHandler {
+  #createPeerHandler({ logger, metrics, isAwaited, onRemoved }: ReplicaOptions): PeerHandler {
     const suspicions = metrics.counter("quorate_leader_suspicions_total");
     return {
       onMessage: (message) => {
@@ -438,6 +440,8 @@ export class Replica {
         try {
           this.#readyLoop.catchUp();
           this.#node.step(message);
+          if (message.type === "append" && message.entries.length <= maxExaminedEntries && isAwaited(message.entries))
+            this.#node.requestCommit();
         } catch (error) {
           this.fail(error);
         }

@@ -212,6 +212,12 @@ export function proposalIdOf(data: Uint8Array): ProposalId {
   return { proposer: bytes.readUInt32LE(2), sequence: bytes.readUInt32LE(6) };
 }
 
+/** Whether a log entry is a put, a delete, a txn or a lease revoke. Does not decode the command. */
+export function canChangeKeys(data: Uint8Array): boolean {
+  const kind = kindsByNumber.get(data[1] as number);
+  return kind !== undefined && canCreateRevision({ kind });
+}
+
 /** Whether a log entry is a lease grant or revoke. Does not decode the command. */
 export function isGrantOrRevoke(data: Uint8Array): boolean {
   return data[1] === kindNumbers["lease-grant"] || data[1] === kindNumbers["lease-revoke"];
@@ -258,7 +264,7 @@ export function stampOf(data: Uint8Array): ProposalStamp | undefined {
 }
 
 /** Whether a command can create a revision, and therefore gets a stamp. */
-export function canCreateRevision({ kind }: Command): boolean {
+export function canCreateRevision({ kind }: Pick<Command, "kind">): boolean {
   return kind === "put" || kind === "txn" || kind === "delete-range" || kind === "lease-revoke";
 }
 

@@ -4,6 +4,7 @@
 import { assert } from "../../lib/assert.ts";
 import { MemoryBudget } from "../../lib/memory-budget.ts";
 import type { Share, WaitableShare } from "../../lib/share.ts";
+import type { Entry } from "../raft/types.ts";
 import { isEmptyRange, rangeIncludes } from "../state/key-range.ts";
 import type { Event, EventBatch } from "../state/mvcc/events.ts";
 import { ChunkedReplay, type WatcherGroup } from "./chunked-replay.ts";
@@ -18,6 +19,7 @@ import {
   watchLimitsDefault,
 } from "./watch-stream.ts";
 import { WatchedBatch, type WatchSource } from "./watched-batch.ts";
+import { isWatchedEntry } from "./watched-entry.ts";
 import { sizeOfWatcher, WatcherIndex } from "./watcher-index.ts";
 
 export interface WatchCreate extends WatcherOptions {
@@ -239,6 +241,11 @@ export class WatchHub {
       if (!watcher.options.wantsProgress || !wasIdle || watcher.state !== "synced") continue;
       if (watcher.nextRevision <= revision + 1) stream.push({ kind: "progress", watchId: watcher.id, revision });
     }
+  }
+
+  /** Whether applying `entries` may deliver an event at once. It is an estimate, for deciding what is urgent. */
+  awaits(entries: readonly Entry[]): boolean {
+    return !this.#synced.isEmpty && entries.some((entry) => isWatchedEntry(this.#synced, entry));
   }
 
   /** Delivers a new revision to the synced watchers. Must be called once per revision, in order. */

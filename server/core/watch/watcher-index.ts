@@ -76,7 +76,7 @@ export class WatcherIndex {
   }
 
   /** Calls `visit` for every watcher that matches the event. `visit` must not add or remove watchers. */
-  visitMatching(event: Event, visit: (watcher: Watcher) => void): void {
+  visitMatching(event: Pick<Event, "kind" | "key">, visit: (watcher: Watcher) => void): void {
     const isPut = event.kind === "put";
     const visitAll = (watchers: Set<Watcher>): void => {
       for (const watcher of watchers) {

@@ -95,6 +95,24 @@ export const commitRules: readonly Rule[] = [
     assert.deepEqual(sent(host), ["3: 0 entries, commit 3"]);
   }),
 
+  rule("a follower that requests a commit gets it immediately, and the other does not", () => {
+    const { host, term } = leading();
+    host.node.propose(encode("a"));
+    host.settle();
+    sent(host);
+    host.node.step(message("commit-request", 3n, term, { index: 99 }));
+    host.node.step(accepted(2n, term, 3));
+    host.settle();
+    assert.deepEqual(sent(host), ["3: 0 entries, commit 3"]);
+    // An index beyond the log does not reach later entries.
+    host.node.propose(encode("b"));
+    host.settle();
+    sent(host);
+    host.node.step(accepted(2n, term, 4));
+    host.settle();
+    assert.deepEqual(sent(host), []);
+  }),
+
   rule("without announceCommit, followers still apply every entry", () => {
     const group = new Group({ voters: [1n, 2n, 3n], raft: { holdCommits: true } });
     group.elect(1n);

@@ -64,6 +64,8 @@ function drawBody(message: Message): string {
       return ` number ${message.sequence}: ${message.proposals.map(({ data }) => new TextDecoder().decode(data)).join(", ")}`;
     case "propose-rejected":
       return ` number ${message.sequence}, ${message.count} of them: ${message.reason}`;
+    case "commit-request":
+      return ` at ${message.index}`;
     case "read-request":
       return ` read ${message.id}`;
     case "read-response":

@@ -205,6 +205,7 @@ export class Simulation {
   /** Simulates the commit announcement timer. After the fault phase, heartbeats alone must suffice. */
   #maybeAnnounceCommit({ node }: Host): void {
     const held = node.heldCommit;
+    if (!this.#calm && node.status().commit % 4 === 0) node.requestCommit();
     if (held !== undefined && !this.#calm && this.#chance(this.#disks, 0.3)) node.announceCommit(held);
   }
 
