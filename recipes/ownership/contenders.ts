@@ -54,13 +54,13 @@ export type HolderInfo = NonNullable<LockContender["info"]>;
 
 /** Returns the value of a lock key. Other clients store an empty value and ignore this one. `details` are further fields. */
 export function describeHolder(client: Client, label: string | undefined, details?: object): string {
-  // Reading the host name and formatting the time are slow, so the acquisitions of one millisecond share them.
-  const cached = sharedState(client, "holder", () => ({ wallMs: Number.NaN, fields: {}, value: "" }));
+  // Formatting the time is slow, so the acquisitions of one millisecond share it. Reading the host name is slower still.
+  const cached = sharedState(client, "holder", () => ({ host: hostname(), wallMs: Number.NaN, fields: {}, value: "" }));
   const wallMs = client.clock.wallMs();
   if (cached.wallMs !== wallMs) {
     cached.wallMs = wallMs;
     const since = new Date(wallMs).toISOString();
-    cached.fields = { host: hostname(), pid: process.pid, since, service: client.serviceName };
+    cached.fields = { host: cached.host, pid: process.pid, since, service: client.serviceName };
     cached.value = JSON.stringify(cached.fields);
   }
   if (label === undefined && details === undefined) return cached.value;

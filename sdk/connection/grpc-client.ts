@@ -1,13 +1,14 @@
 // Makes calls on a channel. Streams, and all calls if there is middleware, go through nice-grpc. Messages are passed in and
 // out as bytes, and every error becomes a CallFailure. This module loads the gRPC packages, so it is imported on demand.
 import type { StatusObject } from "@grpc/grpc-js";
+// The package's index also loads its server, which takes longer than connecting.
+import { createClientFactory } from "nice-grpc/lib/client/ClientFactory.js";
 import {
   type CallOptions,
   type ClientMiddleware,
-  createClientFactory,
   ClientError as GrpcError,
   Metadata as GrpcMetadata,
-} from "nice-grpc";
+} from "nice-grpc-common";
 import { onAbort, raceAbort } from "../internal/abort.ts";
 import { bindContext } from "../internal/async-context.ts";
 import { type Clock, nextIoTurn } from "../internal/clock.ts";
@@ -67,24 +68,36 @@ function toGrpcError(error: unknown, path: string): unknown {
 
 const abortError = (): Error => new DOMException("The operation has been aborted", "AbortError");
 
-/** Runs below the user's middleware, and fills in the {@link CallRecord}. */
-const recorder: ClientMiddleware<RecordOption> = async function* (call, options) {
-  const record = options[recordOption];
-  if (record === undefined) throw new Error("middleware must pass its options to call.next()");
-  if (record.isCanceled) throw abortError();
+/** Starts an attempt of a stream. Returns its options, and a function that records its error and returns the one to throw. */
+function startAttempt(record: CallRecord, path: string, options: CallOptions) {
   record.attempts += 1;
-  if (record.send !== undefined) return (await record.send(call.request, options)) as never;
   let trailers: GrpcMetadata | undefined;
   const onTrailer = bindContext((received: GrpcMetadata): void => {
     trailers = received;
     options.onTrailer?.(received);
   });
-  try {
-    return yield* call.next(call.request, { ...options, onTrailer });
-  } catch (thrown) {
-    const error = toGrpcError(thrown, call.method.path);
+  const onError = (thrown: unknown): unknown => {
+    const error = toGrpcError(thrown, path);
     if (error instanceof GrpcError) record.failure = record.caller.classify(error, trailers?.get("content-type"), true);
-    throw error;
+    return error;
+  };
+  return { options: { ...options, onTrailer }, onError };
+}
+
+/** Runs below the user's middleware, and fills in the {@link CallRecord}. */
+const recorder: ClientMiddleware<RecordOption> = async function* (call, options) {
+  const record = options[recordOption];
+  if (record === undefined) throw new Error("middleware must pass its options to call.next()");
+  if (record.isCanceled) throw abortError();
+  if (record.send !== undefined) {
+    record.attempts += 1;
+    return (await record.send(call.request, options)) as never;
+  }
+  const attempt = startAttempt(record, call.method.path, options);
+  try {
+    return yield* call.next(call.request, attempt.options);
+  } catch (thrown) {
+    throw attempt.onError(thrown);
   }
 };
 
@@ -103,6 +116,7 @@ const asBytes = {
 const rawTypes: MessageTypes = { request: asBytes, response: asBytes };
 
 interface Stub {
+  readonly path: string;
   readonly types: MessageTypes;
   readonly invoke: (request: unknown, options: CallOptions & RecordOption) => unknown;
 }
@@ -153,7 +167,7 @@ class GrpcClient implements Transport {
     // Middleware sees the calls, not the stream that carries them.
     const stub = this.#createStub([], pipelinePath, true, rawTypes);
     return new Pipeline({
-      start: (messages, signal) => this.#stream(stub, messages, { signal }),
+      start: (messages, signal) => this.#bareStream(stub, messages, { signal }),
       clock: { nowMs: () => clock.nowMs(), nextTurn: nextIoTurn },
       url: this.#url,
       maxReceiveBytes,
@@ -283,19 +297,37 @@ class GrpcClient implements Transport {
       const failure = new CallFailure(grpcStatus.unimplemented, "the endpoint is etcd or an HTTP/2 proxy", "answered");
       return { next: () => Promise.reject(failure) };
     }
-    return this.#stream(this.#stub(path, true), messages, { signal }, headers);
+    const stub = this.#stub(path, true);
+    const options = { signal, metadata: GrpcMetadata(headers) };
+    return this.#middleware.length === 0
+      ? this.#bareStream(stub, messages, options)
+      : this.#stream(stub, messages, options);
   }
 
+  /** A stream without middleware. Each generator between nice-grpc and the reader would add to the time of every message. */
+  #bareStream(
+    { path, invoke }: Stub,
+    messages: AsyncIterable<Uint8Array>,
+    options: CallOptions,
+  ): AsyncIterator<Uint8Array> {
+    const record: CallRecord = { caller: this.#caller, attempts: 0 };
+    const attempt = startAttempt(record, path, options);
+    const responses = (invoke(messages, attempt.options) as AsyncIterable<Uint8Array>)[Symbol.asyncIterator]();
+    const fail = (thrown: unknown): never => {
+      throw failureOf(record, attempt.onError(thrown), true);
+    };
+    return { next: () => responses.next().catch(fail) };
+  }
+
+  /** A stream through the middleware. */
   async *#stream(
     { types, invoke }: Stub,
     messages: AsyncIterable<Uint8Array>,
-    callOptions: CallOptions,
-    headers: Headers = {},
+    options: CallOptions,
   ): AsyncGenerator<Uint8Array, void, undefined> {
     const record: CallRecord = { caller: this.#caller, attempts: 0 };
     try {
-      const options = { ...callOptions, metadata: GrpcMetadata(headers), [recordOption]: record };
-      const responses = invoke(types === rawTypes ? messages : decodeEach(messages, types), options);
+      const responses = invoke(decodeEach(messages, types), { ...options, [recordOption]: record });
       for await (const response of responses as AsyncIterable<unknown>) yield types.response.encode(response).finish();
     } catch (error) {
       throw failureOf(record, error, true);
@@ -323,8 +355,9 @@ class GrpcClient implements Transport {
       options: {},
     };
     // nice-grpc runs the middleware that was added last first.
-    const factory = middleware.reduceRight((inner, next) => inner.use(next), createClientFactory().use(recorder));
-    return { types, invoke: factory.create({ method }, this.#dialed.channel).method as Stub["invoke"] };
+    const layers = middleware.length === 0 ? [] : [...middleware, recorder];
+    const factory = layers.reduceRight((inner, next) => inner.use(next), createClientFactory());
+    return { path, types, invoke: factory.create({ method }, this.#dialed.channel).method as Stub["invoke"] };
   }
 }
 

@@ -75,7 +75,7 @@ export function checkOptions(options: object | undefined, known: readonly string
 
 /** @throws {InvalidArgumentError} The argument `name` has another type, or is a string that UTF-8 cannot encode. */
 export function checkType(value: unknown, type: "string" | "boolean" | "function", name: string): void {
-  const got = typeof value === "string" && /\p{Cs}/u.test(value) ? "a lone surrogate" : typeof value;
+  const got = typeof value === "string" && !value.isWellFormed() ? "a lone surrogate" : typeof value;
   if (got !== type) throw new InvalidArgumentError(`invalid ${name}: expected a ${type}, got ${got}`);
 }
 

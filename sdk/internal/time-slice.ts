@@ -2,6 +2,7 @@
 // delay keepalives and the application's requests until all of it has been processed.
 
 import { type Clock, nextIoTurn, systemClock } from "./clock.ts";
+import { isPromiseLike } from "./maybe-promise.ts";
 
 const sliceMs = 10;
 /** The number of items between two readings of the clock. It also limits the concurrency of an asynchronous codec. */
@@ -23,13 +24,24 @@ export function yieldIfBusy(clock: Clock): Promise<void> | undefined {
   return clock.nowMs() - slice.startMs < sliceMs ? undefined : slice.ended.then(() => yieldIfBusy(clock));
 }
 
-/** Like `Promise.all(items.map(map))`, but yields to the event loop. */
-export async function mapInSlices<A, B>(clock: Clock, items: readonly A[], map: (item: A) => B | Promise<B>) {
+/** Like `Promise.all(items.map(map))`, but yields to the event loop. Returns a promise only if it has to wait. */
+export function mapInSlices<A, B>(
+  clock: Clock,
+  items: readonly A[],
+  map: (item: A) => B | Promise<B>,
+): B[] | Promise<B[]> {
   const results: B[] = [];
-  for (let start = 0; start < items.length; start += chunkSize) {
-    // No await may separate the check from the work, or concurrent watches would all pass the check first.
-    for (let pause = yieldIfBusy(clock); pause !== undefined; pause = yieldIfBusy(clock)) await pause;
-    results.push(...(await Promise.all(items.slice(start, start + chunkSize).map(map))));
-  }
-  return results;
+  const resume = (done: readonly B[]): B[] | Promise<B[]> => {
+    results.push(...done);
+    while (results.length < items.length) {
+      // No await may separate the check from the work, or concurrent watches would all pass the check first.
+      const pause = yieldIfBusy(clock);
+      if (pause !== undefined) return pause.then(() => resume([]));
+      const chunk = items.slice(results.length, results.length + chunkSize).map(map);
+      if (chunk.some(isPromiseLike)) return Promise.all(chunk).then(resume);
+      results.push(...(chunk as B[]));
+    }
+    return results;
+  };
+  return resume([]);
 }

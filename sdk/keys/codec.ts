@@ -2,6 +2,7 @@
 
 import { CodecError } from "../errors.ts";
 import { checkJsonDepth } from "../internal/json-fields.ts";
+import { isPromiseLike } from "../internal/maybe-promise.ts";
 import { encodeText, isWellFormed } from "./keys.ts";
 
 /**
@@ -150,10 +151,6 @@ export function decodeValue<Out>(codec: Codec<Out, never>, stored: Uint8Array, k
   } catch (cause) {
     return failed(cause);
   }
-}
-
-export function isPromiseLike<T>(value: T | PromiseLike<T>): value is PromiseLike<T> {
-  return typeof value === "object" && value !== null && "then" in value && typeof value.then === "function";
 }
 
 /** Some schemas have `encode` and `decode` methods too, so JavaScript callers may pass one as a codec by mistake. */

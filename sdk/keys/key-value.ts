@@ -1,7 +1,8 @@
 // The public types of stored keys, and their conversion from protobuf messages.
 import type { ResponseHeader } from "../../proto/gen/etcdserverpb/rpc.ts";
 import type { KeyValue as WireKeyValue } from "../../proto/gen/mvccpb/kv.ts";
-import { type Codec, decodeValue, isPromiseLike } from "./codec.ts";
+import { isPromiseLike, mapMaybe } from "../internal/maybe-promise.ts";
+import { type Codec, decodeValue } from "./codec.ts";
 import { keyText } from "./keys.ts";
 
 /** etcd's `ResponseHeader`: the responding member and the store revision. */
@@ -48,10 +49,10 @@ const emptyHeader: Header = { clusterId: 0n, memberId: 0n, revision: 0n, raftTer
 export const toHeader = (header: ResponseHeader | undefined): Header => header ?? emptyHeader;
 
 export function toKeyInfo(wire: WireKeyValue, namespaceLength: number): KeyInfo {
-  const keyBytes = new Uint8Array(namespaceLength === 0 ? wire.key : wire.key.subarray(namespaceLength));
+  const key = namespaceLength === 0 ? wire.key : wire.key.subarray(namespaceLength);
   return {
-    key: keyText(keyBytes),
-    keyBytes,
+    key: keyText(key),
+    keyBytes: new Uint8Array(key),
     createRevision: wire.createRevision,
     modRevision: wire.modRevision,
     version: wire.version,
@@ -72,9 +73,4 @@ export function toKeyValues<T>(
 ): readonly KeyValue<T>[] | Promise<readonly KeyValue<T>[]> {
   const items = wires.map((wire) => toKeyValue(wire, context));
   return items.some(isPromiseLike) ? Promise.all(items) : (items as readonly KeyValue<T>[]);
-}
-
-/** Maps a value or a promise, synchronously if possible. */
-export function mapMaybe<A, B>(value: A | Promise<A>, map: (value: A) => B): B | Promise<B> {
-  return isPromiseLike(value) ? (value as Promise<A>).then(map) : map(value);
 }

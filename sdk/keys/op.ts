@@ -12,9 +12,10 @@ import {
 import type { KeyValue as WireKeyValue } from "../../proto/gen/mvccpb/kv.ts";
 import { InvalidArgumentError, QuorateError } from "../errors.ts";
 import { brand } from "../internal/copies.ts";
+import { mapMaybe } from "../internal/maybe-promise.ts";
 import { checkOptions } from "../internal/options.ts";
 import { type Codec, encodeValue, stringCodec, type WithCodec } from "./codec.ts";
-import { type Header, type KeyInfo, type KeyValue, mapMaybe, toKeyInfo, toKeyValue, toKeyValues } from "./key-value.ts";
+import { type Header, type KeyInfo, type KeyValue, toKeyInfo, toKeyValue, toKeyValues } from "./key-value.ts";
 import { copyOfKeys, type Key, type KeyOrRange, type KeyRange, keyName, toWireRange } from "./keys.ts";
 
 /** Options for reading one key. */

@@ -2,10 +2,10 @@
 import { type Event, Event_EventType, type KeyValue as WireKeyValue } from "../../proto/gen/mvccpb/kv.ts";
 import type { Clock } from "../clock.ts";
 import { CodecError } from "../errors.ts";
+import { isPromiseLike, mapMaybe } from "../internal/maybe-promise.ts";
 import { mapInSlices } from "../internal/time-slice.ts";
 import { bytesCodec, type Codec } from "../keys/codec.ts";
-import { type Header, type KeyValue, toKeyValue } from "../keys/key-value.ts";
-import { keyText } from "../keys/keys.ts";
+import { type Header, type KeyValue, type ReadContext, toKeyInfo, toKeyValue } from "../keys/key-value.ts";
 import type { RawBatch } from "./watch-buffer.ts";
 
 /**
@@ -65,44 +65,63 @@ export type WatchEvent<T> = {
     }
 );
 
-export async function toWatchBatch<T>(
+/** Returns a promise only if the codec does, or if the event loop needs a turn. */
+export function toWatchBatch<T>(
   clock: Clock,
   raw: RawBatch,
   codec: Codec<T, never>,
   namespaceLength: number,
-): Promise<WatchBatch<T>> {
+): WatchBatch<T> | Promise<WatchBatch<T>> {
   const { kind, revision, isFullState, header } = raw;
-  const events = await mapInSlices(clock, raw.events, (event) => toWatchEvent(event, codec, namespaceLength));
-  return { kind, revision, events, isFullState, header };
+  const context = { codec, namespaceLength };
+  const decoded = mapInSlices(clock, raw.events, (event) => toWatchEvent(event, context));
+  return mapMaybe(decoded, (events) => ({ kind, revision, events, isFullState, header }));
 }
 
-async function toWatchEvent<T>(event: Event, codec: Codec<T, never>, namespaceLength: number): Promise<WatchEvent<T>> {
+function toWatchEvent<T>(event: Event, context: ReadContext<T>): WatchEvent<T> | Promise<WatchEvent<T>> {
+  if (event.prevKv === undefined) return withPrevious(event, undefined, context);
+  return mapMaybe(decodeOrError(event.prevKv, context), (previous) =>
+    withPrevious(event, previous instanceof CodecError ? undefined : previous, context),
+  );
+}
+
+function withPrevious<T>(
+  event: Event,
+  previous: KeyValue<T> | undefined,
+  context: ReadContext<T>,
+): WatchEvent<T> | Promise<WatchEvent<T>> {
   const wire = event.kv!;
-  const keyBytes = Uint8Array.from(wire.key.subarray(namespaceLength));
-  const base = { key: keyText(keyBytes), keyBytes, modRevision: wire.modRevision };
-  const previous = event.prevKv === undefined ? undefined : await decoded(event.prevKv, codec, namespaceLength);
-  const known = previous instanceof CodecError ? undefined : previous;
-  if (event.type === Event_EventType.DELETE) return { ...base, type: "delete", previous: known };
-  const kv = await decoded(wire, codec, namespaceLength);
-  if (kv instanceof CodecError) {
-    const raw = await toKeyValue(wire, { codec: bytesCodec, namespaceLength });
-    return { ...base, type: "invalid", kv: raw, error: kv };
+  const { namespaceLength } = context;
+  if (event.type === Event_EventType.DELETE) {
+    const { key, keyBytes, modRevision } = toKeyInfo(wire, namespaceLength);
+    return { key, keyBytes, modRevision, type: "delete", previous };
   }
-  return { ...base, type: "put", kv, isCreate: wire.createRevision === wire.modRevision, previous: known };
+  return mapMaybe(decodeOrError(wire, context), (decoded): WatchEvent<T> => {
+    if (decoded instanceof CodecError) {
+      const kv = toKeyValue(wire, { codec: bytesCodec, namespaceLength }) as KeyValue<Uint8Array>;
+      return { key: kv.key, keyBytes: kv.keyBytes, modRevision: kv.modRevision, type: "invalid", kv, error: decoded };
+    }
+    const { key, keyBytes, createRevision, modRevision } = decoded;
+    return { key, keyBytes, modRevision, type: "put", kv: decoded, isCreate: createRevision === modRevision, previous };
+  });
 }
 
 /** Returns a codec error instead of throwing it, because one invalid value must not end the watch. */
-async function decoded<T>(
+function decodeOrError<T>(
   wire: WireKeyValue,
-  codec: Codec<T, never>,
-  namespaceLength: number,
-): Promise<KeyValue<T> | CodecError> {
+  context: ReadContext<T>,
+): KeyValue<T> | CodecError | Promise<KeyValue<T> | CodecError> {
   try {
-    return await toKeyValue(wire, { codec, namespaceLength });
+    const decoded = toKeyValue(wire, context);
+    return isPromiseLike(decoded) ? decoded.catch(asCodecError) : decoded;
   } catch (error) {
-    if (error instanceof CodecError) return error;
-    throw error;
+    return asCodecError(error);
   }
+}
+
+function asCodecError(error: unknown): CodecError {
+  if (error instanceof CodecError) return error;
+  throw error;
 }
 
 export type InvalidEvent = Extract<WatchEvent<unknown>, { type: "invalid" }>;

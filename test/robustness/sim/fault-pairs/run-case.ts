@@ -1,6 +1,6 @@
 // Runs one scenario with one list of choices, and checks that nothing is left: rule 4.
 import { getEventListeners } from "node:events";
-import { systemClock } from "../../../../sdk/internal/clock.ts";
+import { sharedProcessRef, systemClock } from "../../../../sdk/internal/clock.ts";
 import { runIsolated } from "../recipes/app.ts";
 import { Actor } from "./actor.ts";
 import { type Context, lockPrefix } from "./call.ts";
@@ -58,8 +58,8 @@ export async function runCase(
 async function play(context: Context, scenario: Scenario, maxGuard: number): Promise<void> {
   const { stage, injector, ledger, subject } = context;
   const processRefs = new Set<object>();
-  // `runIsolated` restores this. The recipes use the system clock only to keep the process alive.
-  systemClock.setTimer = () => {
+  // `runIsolated` restores these. The recipes use the system clock only to keep the process alive.
+  systemClock.setTimer = sharedProcessRef.hold = () => {
     const timer = { cancel: () => void processRefs.delete(timer) };
     processRefs.add(timer);
     return timer;

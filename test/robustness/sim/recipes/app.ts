@@ -3,7 +3,7 @@ import { AsyncLocalStorage } from "node:async_hooks";
 import { syncBuiltinESMExports } from "node:module";
 import os from "node:os";
 import { Client, type ClientOptions, QuorateError } from "../../../../sdk/index.ts";
-import { systemClock } from "../../../../sdk/internal/clock.ts";
+import { sharedProcessRef, systemClock } from "../../../../sdk/internal/clock.ts";
 import type { Random } from "../../../../server/lib/random.ts";
 import { Faults } from "../../../support/faults.ts";
 import type { Change } from "../../linearizability/operation.ts";
@@ -54,12 +54,13 @@ export async function runIsolated(
     [os, "hostname", () => "host"],
     [process, "emitWarning", (warning: unknown) => onWarning(String(warning))],
     // A crashed client would keep the real process alive forever.
+    [sharedProcessRef, "hold", () => ({ cancel: () => undefined })],
     [systemClock, "setTimer", () => ({ cancel: () => undefined })],
     [AsyncLocalStorage.prototype, "run", recordAndRun],
   ] as const;
   const originals = replacements.map(([object, name]) => [object, name, Reflect.get(object, name)] as const);
   const install = (values: typeof originals): void => {
-    for (const [object, name, value] of values) Object.defineProperty(object, name, { value });
+    for (const [object, name, value] of values) Object.defineProperty(object, name, { value, configurable: true, writable: true });
     syncBuiltinESMExports();
   };
   install([...replacements]);
