@@ -460,7 +460,8 @@ export class QueueEntry {
  */
 async function waitInMember<Ops extends readonly Op<unknown>[]>(read: Txn<Ops>, signal: CancelSignal) {
   try {
-    return await read.commitWaiting({ signal, timeout: waitingReadTimeoutMs });
+    // The join or read that found the blocking key has just returned, so any later state is one of this acquisition.
+    return await read.commitWaiting({ signal, timeout: waitingReadTimeoutMs }, { isMonotonic: true });
   } catch (error) {
     if (signal.aborted) throw signal.reason;
     if (!(error instanceof QuorateError)) throw error;

@@ -20,9 +20,10 @@ export const WaitDefinition = {
   fullName: "quoratepb.Wait",
   methods: {
     /**
-     * A linearizable, read-only txn that the member delays for at most 250 ms while its comparison is false. The txn has one
+     * A read-only txn that the member delays for at most 250 ms while its comparison is false. The txn has one
      * comparison, that the create revision of one key differs from a number, and at most two ranges, in `success`.
      * The member may respond earlier for any reason, such as a limit or a shutdown, so the result means the same as that of KV.Txn.
+     * Like that, it is linearizable unless all its ranges are serializable.
      */
     txn: {
       name: "Txn",
@@ -37,18 +38,20 @@ export const WaitDefinition = {
 
 export interface WaitServiceImplementation<CallContextExt = {}> {
   /**
-   * A linearizable, read-only txn that the member delays for at most 250 ms while its comparison is false. The txn has one
+   * A read-only txn that the member delays for at most 250 ms while its comparison is false. The txn has one
    * comparison, that the create revision of one key differs from a number, and at most two ranges, in `success`.
    * The member may respond earlier for any reason, such as a limit or a shutdown, so the result means the same as that of KV.Txn.
+   * Like that, it is linearizable unless all its ranges are serializable.
    */
   txn(request: TxnRequest, context: CallContext & CallContextExt): Promise<DeepPartial<TxnResponse>>;
 }
 
 export interface WaitClient<CallOptionsExt = {}> {
   /**
-   * A linearizable, read-only txn that the member delays for at most 250 ms while its comparison is false. The txn has one
+   * A read-only txn that the member delays for at most 250 ms while its comparison is false. The txn has one
    * comparison, that the create revision of one key differs from a number, and at most two ranges, in `success`.
    * The member may respond earlier for any reason, such as a limit or a shutdown, so the result means the same as that of KV.Txn.
+   * Like that, it is linearizable unless all its ranges are serializable.
    */
   txn(request: DeepPartial<TxnRequest>, options?: CallOptions & CallOptionsExt): Promise<TxnResponse>;
 }

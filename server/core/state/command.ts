@@ -181,3 +181,9 @@ export interface CompactCommand {
    */
   readonly reason?: "retention" | "quota" | "schedule";
 }
+
+/** Whether a txn has only serializable ranges, so that a member may serve it without asking a quorum. */
+export function isSerializable({ success, failure }: TxnOperation): boolean {
+  const isLocal = (operation: Operation): boolean => operation.kind === "range" && operation.isSerializable;
+  return success.every(isLocal) && failure.every(isLocal);
+}

@@ -5,12 +5,13 @@ import { hasDeletedRange } from "../../core/replica/describe-command.ts";
 import { ReplicaError } from "../../core/replica/errors.ts";
 import type { OutcomeWaiter } from "../../core/replica/proposals/table.ts";
 import type { Replica } from "../../core/replica/replica.ts";
-import type {
-  DeleteRangeOperation,
-  Operation,
-  PutOperation,
-  RangeOperation,
-  TxnOperation,
+import {
+  type DeleteRangeOperation,
+  isSerializable,
+  type Operation,
+  type PutOperation,
+  type RangeOperation,
+  type TxnOperation,
 } from "../../core/state/command.ts";
 import { StateError } from "../../core/state/errors.ts";
 import type { KeyRange } from "../../core/state/key-range.ts";
@@ -393,16 +394,8 @@ function isReadOnly(txn: TxnOperation): boolean {
   return txn.success.every(isRange) && txn.failure.every(isRange);
 }
 
-function isSerializable(txn: TxnOperation): boolean {
-  return txn.success.every(isSerializableRange) && txn.failure.every(isSerializableRange);
-}
-
 function isRange(operation: Operation): boolean {
   return operation.kind === "range";
-}
-
-function isSerializableRange(operation: Operation): boolean {
-  return operation.kind === "range" && operation.isSerializable;
 }
 
 /** Rejects sort orders and revision filters that RangeStream does not support, with etcd's messages. */

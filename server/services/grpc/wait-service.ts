@@ -1,7 +1,7 @@
 // The Wait service (proto/internal/quoratepb/wait.proto): a read that waits in the member for a key to be deleted.
 
 import { ServerError, Status } from "nice-grpc-common";
-import type { TxnOperation } from "../../core/state/command.ts";
+import { isSerializable, type TxnOperation } from "../../core/state/command.ts";
 import type { ByteString } from "../../lib/byte-string.ts";
 import type { DeletionWaits } from "../concurrency/deletion-waits.ts";
 import { type BoundService, bindService } from "./bound-service.ts";
@@ -28,7 +28,7 @@ export function createWaitService({ replica, header, interceptor, reads, waits }
         const { key, createRevision } = awaitedKeyOf(operation);
         // Every state from the barrier on was current at some time during this call, so the read is linearizable. A barrier
         // after the wait would add a round trip between members to each handoff.
-        await replica.readBarrier();
+        await (isSerializable(operation) ? replica.localBarrier() : replica.readBarrier());
         const { mvcc } = machine;
         if (mvcc.versionAt(key, mvcc.currentRevision)?.createRevision === createRevision) {
           await waits.wait(key, context);

@@ -5,7 +5,7 @@
 import assert from "node:assert/strict";
 import { subscribe, unsubscribe } from "node:diagnostics_channel";
 import { Mutex, ReadWriteLock } from "../../../recipes/index.ts";
-import { type ClientOptions, compare, op } from "../../../sdk/index.ts";
+import { type Client, type ClientOptions, compare, op } from "../../../sdk/index.ts";
 import { maxWaitMs } from "../../../server/services/concurrency/deletion-waits.ts";
 import { leaderOf } from "../../robustness/sim/world.ts";
 import { type SimulatedClient, type Simulation, simulate } from "../../support/simulation.ts";
@@ -125,6 +125,43 @@ simulate("a waiting read on a partitioned member returns no stale data", async (
   const read = client.txn().if(isGone("key", revision)).then(op.get("key"));
   await assert.rejects(read.commitWaiting({ timeout: "500ms" }), { code: "TIMEOUT" });
 });
+
+simulate(
+  "a monotonic waiting read needs no quorum, but is never older than what the client has seen",
+  async (simulation) => {
+    const { world, route, connect } = simulation;
+    const leader = leaderOf(world)!;
+    const follower = [...world.members.values()].find((member) => member !== leader)!;
+    const writer = await connect({ endpoints: route(leader).endpoint });
+    await writer.kv.put("key", "old");
+    const endpoints = [route(leader).endpoint, route(follower).endpoint];
+    const readFourTimes = async (client: Client) => {
+      const read = client.txn().if(isGone("other", 1n)).then(op.get("key"));
+      const values: unknown[] = [];
+      while (values.length < 4) {
+        const reading = read.commitWaiting({ timeout: "100ms" }, { isMonotonic: true });
+        values.push(
+          await reading.then(
+            (result) => result?.responses[0]?.value,
+            () => "rejected",
+          ),
+        );
+      }
+      return values;
+    };
+    let client: Client;
+    do {
+      ({ client } = await startWaiter(simulation, { endpoints, loadBalancingPolicy: "roundRobin" }));
+      await sleep(briefMs);
+    } while ((await readFourTimes(client)).includes(undefined));
+
+    for (const id of world.members.keys()) world.network.cut(id, follower.id);
+    assert.deepEqual(await readFourTimes(client), ["old", "old", "old", "old"]);
+    await writer.kv.put("key", "new");
+    await readFourTimes(client);
+    assert.deepEqual((await readFourTimes(client)).sort(), ["new", "new", "rejected", "rejected"]);
+  },
+);
 
 simulate("a waiting read is denied if its permission is revoked during the wait", async (simulation) => {
   const root = await simulation.connect({ credentials: { username: "root", password: "secret" } });
