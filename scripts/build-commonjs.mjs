@@ -31,6 +31,14 @@ const external = Object.keys(JSON.parse(readFileSync(manifestFile, "utf8")).depe
 /** Bundled because Jest can neither require an ES module nor run the `import()` that loads one on demand. */
 const bundled = ["@exodus/bytes", "@cfworker/json-schema", "jose", "yaml"];
 
+/**
+ * The imports that many programs never use. V8 scans all code that it loads, so each is loaded on first use, and a bundled
+ * one has a file of its own.
+ */
+const deferred = ["@cfworker/json-schema", "croner", "jose/jwe/compact/decrypt", "jose/jwe/compact/encrypt", "yaml"];
+const isBundled = (path) => bundled.some((name) => path === name || path.startsWith(`${name}/`));
+const libraryFile = (path) => `lib-${path.match(/[a-z]+/g).join("-")}.js`;
+
 const testingEntry = "server/testing/index";
 export const testServerBundle = join(testingDir, "testing.js");
 
@@ -75,6 +83,23 @@ const frameworkPlugin = {
   },
 };
 
+/** An esbuild plugin that replaces each deferred import with a module whose exports are getters. */
+const deferPlugin = {
+  name: "deferPlugin",
+  setup(build) {
+    build.onResolve({ filter: /./, namespace: "deferred" }, ({ path }) => ({ path, external: true }));
+    build.onResolve({ filter: /^[^./]/ }, ({ path }) =>
+      deferred.includes(path) ? { path, namespace: "deferred" } : undefined,
+    );
+    build.onLoad({ filter: /./, namespace: "deferred" }, async ({ path }) => {
+      const load = `(library ??= require("${isBundled(path) ? `./${libraryFile(path)}` : path}"))`;
+      const names = Object.keys(await import(path)).filter((name) => name !== "default" && /^\w+$/.test(name));
+      const getters = names.map((name) => `get ${name}() { return ${load}.${name}; }`);
+      return { contents: `let library; module.exports = { ${getters.join(",")} };` };
+    });
+  },
+};
+
 /**
  * esbuild renames a class that refers to itself, and any name that two modules use. Its `keepNames` also restores the name
  * of each closure whenever one is created, which slows every call of the client. These options restore only the names of
@@ -83,6 +108,7 @@ const frameworkPlugin = {
 const namesAtLoad = {
   keepNames: false,
   plugins: [
+    deferPlugin,
     {
       name: "classNamesPlugin",
       setup(build) {
@@ -152,7 +178,7 @@ function writeNotice() {
     const home = join(root, "node_modules", name);
     const file = readdirSync(home).find((entry) => /^license/i.test(entry));
     const { license } = JSON.parse(readFileSync(join(home, "package.json"), "utf8"));
-    return `\nindex.js contains ${name} (${license}).\n${file ? `\n${readFileSync(join(home, file), "utf8")}` : ""}`;
+    return `\nThis package contains ${name} (${license}).\n${file ? `\n${readFileSync(join(home, file), "utf8")}` : ""}`;
   });
   writeFileSync(join(clientDir, "NOTICE"), `${head}\n${varintTerms()}${others.join("")}`);
 }
@@ -166,6 +192,13 @@ async function buildClient() {
     banner: { js: `"use strict"; const bundleUrl = ${url};` },
   };
   await bundle(mainEntry, join(clientDir, "index.js"), { external, ...ownUrl, ...namesAtLoad });
+  for (const path of deferred.filter(isBundled)) {
+    await bundle(path, join(clientDir, libraryFile(path)), {
+      entryPoints: [path],
+      absWorkingDir: root,
+      keepNames: false,
+    });
+  }
   await bundle("recipes/experimental/releases/schema-check-worker", join(clientDir, "schema-check-worker.js"), {});
   for (const [name, module] of Object.entries(frameworkEntries)) {
     await bundle(module, join(clientDir, `${name}.js`), { packages: "external", plugins: [frameworkPlugin] });

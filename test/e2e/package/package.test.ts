@@ -65,6 +65,27 @@ test("a module and a CommonJS program work, and share each class", async () => {
   ]);
 });
 
+test("a lock loads none of the libraries that only other recipes need, and those load them on first use", () => {
+  const text = `const assert = require("node:assert/strict");
+const { connect, fileSource, loadConfig, Mutex } = require("quorate-client");
+const loaded = (pattern) => Object.keys(require.cache).filter((file) => pattern.test(file));
+(async () => {
+  const client = await connect(process.env[${JSON.stringify(endpointVariable)}]);
+  await new Mutex(client, "deferred").runExclusive(() => undefined);
+  await client.close();
+  assert.deepEqual(loaded(/quorate-client.lib-|croner|nice-grpc.lib.server/), []);
+  require("node:fs").writeFileSync("deferred.yaml", "port: 80");
+  const schema = { "~standard": { version: 1, vendor: "test", validate: (value) => ({ value }) } };
+  const config = await loadConfig({ schema, sources: [fileSource("deferred.yaml")] });
+  assert.equal(String(config.current.port), "80");
+  await config.close();
+  assert.equal(loaded(/lib-yaml/).length, 1);
+  console.log("done");
+})();
+`;
+  return run("deferred.cjs", text);
+});
+
 test("the NestJS and Fastify entry points use the classes of the main one", async () => {
   await Promise.all([
     run("client-frameworks.mjs", frameworkIdentities(true)),
