@@ -5,6 +5,7 @@ import { contentionUsage, runContention } from "./contention/contention.ts";
 import { crashUsage, runCrash } from "./crash/crash.ts";
 import { discoveryUsage, runDiscovery } from "./discovery/discovery.ts";
 import { runXds, xdsUsage } from "./discovery/xds.ts";
+import { featuresUsage, runFeatures } from "./features/features.ts";
 import { fetchUsage, runFetch } from "./fetch/fetch.ts";
 import { fleetUsage, runFleet } from "./fleet/fleet.ts";
 import { growthUsage, runGrowth } from "./growth/growth.ts";
@@ -25,6 +26,7 @@ const benchmarks = new Map([
   ["realistic", { run: runRealistic, usage: realisticUsage }],
   ["record", { run: runRecord, usage: recordUsage }],
   ["jobs", { run: runJobs, usage: jobsUsage }],
+  ["features", { run: runFeatures, usage: featuresUsage }],
   ["sdk", { run: runSdk, usage: sdkUsage }],
   ["contention", { run: runContention, usage: contentionUsage }],
   ["cli", { run: runCli, usage: cliUsage }],

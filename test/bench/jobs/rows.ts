@@ -1,6 +1,7 @@
 // The jobs, and how they use a store. Each checks its result, and returns its figure.
 import assert from "node:assert/strict";
 import { setImmediate as nextTurn, setTimeout as sleep } from "node:timers/promises";
+import { range, timeOnce, times } from "../lib/repeat.ts";
 import { median } from "../lib/statistics.ts";
 import type { Store } from "./stores/store.ts";
 
@@ -24,9 +25,6 @@ export interface Row {
 
 const pauseMs = 20;
 const minSamples = 10;
-
-const times = <T>(count: number, make: (index: number) => Promise<T>): Promise<T[]> =>
-  Promise.all(Array.from({ length: count }, (_, index) => make(index)));
 
 /** Returns the median of the times that `sample` reports. It is called with 1, 2 and so on, after a pause each. */
 async function medianOf({ durationMs }: Job, sample: (round: number) => Promise<number>): Promise<number> {
@@ -92,11 +90,7 @@ const nothing = async (): Promise<void> => undefined;
 
 async function occasionalLock(job: Job): Promise<number> {
   const store = await job.open();
-  return medianOf(job, async () => {
-    const startMs = performance.now();
-    await store.runExclusive(job.name, nothing);
-    return performance.now() - startMs;
-  });
+  return medianOf(job, () => timeOnce(() => store.runExclusive(job.name, nothing)));
 }
 
 /** Returns the operations per second of callers that each repeat one. Their first one opens the session, and is excluded. */
@@ -112,8 +106,8 @@ async function rateOf({ durationMs }: Job, callers: readonly (() => Promise<unkn
 
 async function locks(job: Job, names: number): Promise<number> {
   const store = await job.open();
-  const callerOf = (_: unknown, index: number) => () => store.runExclusive(`${job.name}-${index}`, nothing);
-  return rateOf(job, Array.from({ length: names }, callerOf));
+  const callerOf = (index: number) => () => store.runExclusive(`${job.name}-${index}`, nothing);
+  return rateOf(job, range(names).map(callerOf));
 }
 
 async function handoffs(job: Job): Promise<number> {

@@ -1,7 +1,7 @@
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { parseArgs } from "node:util";
-import { listOf, numberOf, UsageError } from "../options.ts";
+import { numberOf, selectionOf, UsageError } from "../options.ts";
 import { type Mode, modes } from "./results.ts";
 import { rows } from "./rows.ts";
 
@@ -86,16 +86,3 @@ function parseFlags(args: readonly string[]) {
 }
 
 const wholeNumberOf = (flag: string, text: string): number => (text === "0" ? 0 : numberOf(flag, text, 1));
-
-function selectionOf<Name extends string>(
-  flag: string,
-  text: string | undefined,
-  all: readonly Name[],
-): readonly Name[] {
-  if (text === undefined) return all;
-  return listOf(text).map((name) => {
-    const found = all.find((candidate) => candidate === name);
-    if (found === undefined) throw new UsageError(`--${flag} ${name}: expected any of ${all.join(", ")}`);
-    return found;
-  });
-}

@@ -7,7 +7,7 @@ import { connect } from "../../../sdk/index.ts";
 import { firstMissing } from "../../compat/interop/prepare.ts";
 import { freePorts } from "../../support/free-ports.ts";
 import { repositoryRoot } from "../../support/paths.ts";
-import { launch, mustRun } from "../../support/process.ts";
+import { launch, mustRun, type TestProcess } from "../../support/process.ts";
 import { describeMachine } from "../lib/machine.ts";
 import { inOrderOfRun } from "../lib/run-order.ts";
 import { listOf, numberOf, parseFlags, UsageError } from "../options.ts";
@@ -166,7 +166,7 @@ export async function startCluster(
 }
 
 /** Redis fsyncs every write before it responds, as the others do. */
-export async function startRedis(isSecure: boolean, workDir: string): Promise<Server> {
+export async function startRedis(isSecure: boolean, workDir: string): Promise<Server & { child: TestProcess }> {
   const port = String((await freePorts(1))[0]);
   const settings = {
     ...{ bind: "127.0.0.1", dir: mkdtempSync(join(workDir, "redis-")), appendonly: "yes", appendfsync: "always" },
@@ -178,7 +178,7 @@ export async function startRedis(isSecure: boolean, workDir: string): Promise<Se
   const user = ["--user", credentials.username, "on", `>${credentials.password}`, "~*", "+@all"];
   const child = launch("redis-server", [...args, ...user]);
   await child.waitForOutput(/Ready to accept connections/);
-  return { endpoints: [`redis://127.0.0.1:${port}`], [Symbol.asyncDispose]: () => child[Symbol.asyncDispose]() };
+  return { child, endpoints: [`redis://127.0.0.1:${port}`], [Symbol.asyncDispose]: () => child[Symbol.asyncDispose]() };
 }
 
 function targetsNamed(list: string) {

@@ -2,17 +2,24 @@
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
+import { fileURLToPath } from "node:url";
 import { repositoryRoot } from "../../support/paths.ts";
 import { mustRun } from "../../support/process.ts";
 import { describeMachine } from "../lib/machine.ts";
-import type { Results } from "../realistic/results.ts";
+import { type Results, saveResults } from "../realistic/results.ts";
 import { etcdTarget, quorateTarget } from "../target.ts";
 import { startConsul } from "./consul.ts";
 import { startMembers } from "./etcd-api.ts";
+import { startOneRedis } from "./redis.ts";
 import type { Access, Site, System } from "./system.ts";
 import { startZooKeeper } from "./zookeeper.ts";
 
-export type SystemName = "Quorate" | "baseline" | "etcd" | "Consul" | "ZooKeeper";
+export type SystemName = "Quorate" | "baseline" | "etcd" | "Consul" | "ZooKeeper" | "Redis";
+
+export const kindOf = (name: SystemName): Access["kind"] =>
+  name === "baseline" ? "quorate" : (name.toLowerCase() as Access["kind"]);
+
+const clientTimeoutMs = 300_000;
 
 interface Locations {
   /** Another built checkout. */
@@ -36,6 +43,7 @@ const starters: { readonly [Name in SystemName]: (site: Site, locations: Locatio
   },
   Consul: startConsul,
   ZooKeeper: startZooKeeper,
+  Redis: startOneRedis,
 };
 
 export class Systems implements AsyncDisposable {
@@ -59,18 +67,25 @@ export class Systems implements AsyncDisposable {
       const system = await starters[name](this.#site, locations);
       this.#systems.set(name, system);
       this.results.servers[name] = system.version;
-      await this.turn(name, async () => undefined);
+      // This waits for the first election.
+      await system.resume();
+      await system.suspend();
     }
   }
 
-  /** Runs `work` while all other systems are suspended. */
-  async turn<T>(name: SystemName, work: (access: Access) => Promise<T>): Promise<T> {
+  /** Runs a client program while all other systems are suspended. Its argument and its output are JSON. */
+  async run<Request, Response>(name: SystemName, program: URL, request: Omit<Request, "access">): Promise<Response> {
     const system = this.#systems.get(name)!;
-    try {
-      return await work(await system.resume());
-    } finally {
-      await system.suspend();
-    }
+    const args = [fileURLToPath(program), JSON.stringify({ ...request, access: await system.resume() })];
+    const { stdout } = await mustRun(process.execPath, args, { timeoutMs: clientTimeoutMs });
+    await system.suspend();
+    return JSON.parse(stdout);
+  }
+
+  /** Prints a table of the results, and writes the samples to the file `out`. */
+  report(table: string, out: string | undefined): void {
+    if (out !== undefined) saveResults(out, this.results);
+    process.stdout.write(`${this.results.machine}\n\n${table}\n\nAt a ratio above 1, Quorate is faster.\n`);
   }
 
   async [Symbol.asyncDispose](): Promise<void> {

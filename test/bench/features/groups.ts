@@ -1,0 +1,28 @@
+import type { Row } from "./bench.ts";
+import { cliRows } from "./rows/cli.ts";
+import { configurationRows } from "./rows/configuration.ts";
+import { coordinationRows } from "./rows/coordination.ts";
+import { keyRows } from "./rows/keys.ts";
+import { queueRows } from "./rows/queues.ts";
+import { serverRows } from "./rows/servers.ts";
+import { serviceRows } from "./rows/services.ts";
+
+/** Rows that share a client process and their data. */
+export interface Group {
+  readonly name: string;
+  readonly rows: readonly Row[];
+  /** Whether the client process runs the measured code, and so needs a pass that warms it up. */
+  readonly isSdk: boolean;
+}
+
+export const groups: readonly Group[] = [
+  { name: "keys", rows: keyRows, isSdk: true },
+  { name: "services", rows: serviceRows, isSdk: true },
+  { name: "configuration", rows: configurationRows, isSdk: true },
+  { name: "coordination", rows: coordinationRows, isSdk: true },
+  { name: "queues", rows: queueRows, isSdk: true },
+  { name: "cli", rows: cliRows, isSdk: false },
+  { name: "servers", rows: serverRows, isSdk: false },
+];
+
+export const rows: readonly Row[] = groups.flatMap((group) => group.rows);
