@@ -1,5 +1,5 @@
 // The servers under comparison.
-import { spawnSync } from "node:child_process";
+import { execFileSync, spawnSync } from "node:child_process";
 import { existsSync } from "node:fs";
 import { resolve } from "node:path";
 import { quorateProgram } from "../support/paths.ts";
@@ -44,6 +44,9 @@ export function targetsOf({ etcd, baseline }: { etcd?: string; baseline?: string
     ...(etcd === undefined ? [] : [etcdTarget(etcd)]),
   ];
 }
+
+export const commitOf = (checkout: string): string =>
+  execFileSync("git", ["describe", "--always", "--dirty"], { cwd: checkout, encoding: "utf8" }).trim();
 
 function firstLine(program: string, args: readonly string[]): string {
   const { stdout, status } = spawnSync(program, args, { encoding: "utf8" });

@@ -15,9 +15,8 @@ import { median, quantile } from "../lib/statistics.ts";
 import { formatRatio, formatTable } from "../lib/text-table.ts";
 import { listOf, numberOf, parseFlags, UsageError } from "../options.ts";
 import { addFigures, type Figures, type Results, saveResults } from "../realistic/results.ts";
-import { contentionPath, contentionServers, writePages } from "../record/pages.ts";
 import { type Server, startCluster, startRedis } from "../sdk/sdk.ts";
-import { etcdTarget, quorateTarget, targetFlags } from "../target.ts";
+import { commitOf, etcdTarget, quorateTarget, targetFlags } from "../target.ts";
 import type { Request } from "./client.ts";
 import { type Library, type Load, linesOf, type Row, rows, type Sample } from "./rows.ts";
 
@@ -31,7 +30,7 @@ server with fsync and one PostgreSQL server with advisory locks take part if the
   --runs N        default 5; the contenders take turns, and medians are shown
   --seconds N     the duration of a measurement, which is doubled for busy locks; default 0.75
   --warm-up N     the seconds of load on each new cluster; default 8
-  --record        replaces the recorded samples, and regenerates the README and the docs
+  --out FILE      also writes the samples as JSON
   --help
 `;
 
@@ -60,8 +59,6 @@ export async function runContention(args: readonly string[]): Promise<number> {
     const machine = describeMachine(workDir);
     const contenders = await startContenders(options, workDir, servers);
     const versions = Object.fromEntries(contenders.map(({ title, version }) => [title, version]));
-    const isComplete = options.rows.length === rows.length && contentionServers.every((title) => title in versions);
-    if (options.record && !isComplete) throw new UsageError("--record needs all rows, --etcd, Redis and PostgreSQL");
     const results: Results = { machine, servers: versions, samples: {} };
     for (const contender of contenders) if (contender.library.kind === "sdk") await warmUp(contender, options.warmUpMs);
     for (let run = 1; run <= options.runs; run++) {
@@ -69,10 +66,7 @@ export async function runContention(args: readonly string[]): Promise<number> {
       await measureRun(inOrderOfRun(contenders, run), options, results);
     }
     process.stdout.write(`${machine}\n\n${formatResults(results, options.rows)}\n`);
-    if (options.record) {
-      saveResults(contentionPath, results);
-      writePages();
-    }
+    if (options.out !== undefined) saveResults(options.out, results);
     return 0;
   } finally {
     for (const server of servers) await server[Symbol.asyncDispose]();
@@ -191,10 +185,9 @@ async function startContenders(options: Options, workDir: string, servers: Serve
   for (const [title, checkout] of Object.entries({ Quorate: repositoryRoot, baseline: options.baseline })) {
     if (checkout === undefined) continue;
     const target = quorateTarget(title, join(checkout, "dist/bin/quorate.js"));
-    const commit = await mustRun("git", ["describe", "--always", "--dirty"], { cwd: checkout });
     contenders.push({
       title,
-      version: `${target.version} (${commit.stdout.trim()})`,
+      version: `${target.version} (${commitOf(checkout)})`,
       library: { kind: "sdk", packageDir: resolve(checkout, "dist/quorate-client") },
       endpoints: { ...endpointsOf(await startCluster(target, 3, false, workDir)), etcd: etcd?.leader },
     });
@@ -227,7 +220,7 @@ function parseOptions(args: readonly string[]) {
     rows: text,
     seconds: text,
     "warm-up": text,
-    record: { type: "boolean" },
+    out: text,
   });
   const available = rows.filter(({ through }) => through !== "etcd" || values.etcd !== undefined);
   const rowNamed = (name: string): Row => {

@@ -97,7 +97,7 @@ class Benchmark {
       driverFlags: [`-window=${seconds}s`, `-warm-up=${warmUpSeconds}s`, `-probe=${isProbe}`],
       kills: Math.ceil((kills * run) / runs) - Math.ceil((kills * (run - 1)) / runs),
     };
-    for (const mode of modes) {
+    for (const mode of inOrderOfRun(modes, run)) {
       for (const target of inOrderOfRun(this.#targets, run)) {
         const record = (row: string, figures: Figures): void => {
           if (!rowNames.has(row)) return;

@@ -1,8 +1,7 @@
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { test } from "node:test";
-import { readResults } from "../realistic/results.ts";
-import { pagePaths, recordedPath, updatePage, verdictOf } from "./pages.ts";
+import { pagePaths, updatePage, verdictOf } from "./pages.ts";
 
 function verdict(quorateMs: number[], etcdMs: number[]): string {
   const samples = { "plain/get/quorate/value": quorateMs, "plain/get/etcd/value": etcdMs };
@@ -18,10 +17,9 @@ test("a server is faster only if the medians differ clearly and the runs do not 
 });
 
 test("the README and the docs show the recorded figures", () => {
-  const results = readResults(recordedPath);
   for (const path of pagePaths) {
     const page = readFileSync(path, "utf8");
     assert.match(page, /<!-- generated: /, path);
-    assert.equal(page, updatePage(page, results), `${path} is stale; run npm run bench -- record --pages-only`);
+    assert.equal(page, updatePage(page), `${path} is stale; run npm run bench -- record --pages-only`);
   }
 });

@@ -4,58 +4,60 @@ import { join } from "node:path";
 import { markdownTable } from "../../support/markdown-table.ts";
 import { repositoryRoot } from "../../support/paths.ts";
 import { rows as contentionRows, linesOf } from "../contention/rows.ts";
+import { rows as featureRows } from "../features/groups.ts";
+import { featureTable } from "../features/report.ts";
+import { isSupported, jobSystems } from "../jobs/jobs.ts";
+import { rows as jobRows } from "../jobs/rows.ts";
 import { median } from "../lib/statistics.ts";
 import { formatCount, formatShort } from "../lib/text-table.ts";
 import { memoryPhases } from "../memory/memory.ts";
 import { formatValue } from "../realistic/report.ts";
-import { type Mode, type Results, readResults, samplesOf } from "../realistic/results.ts";
+import { type Mode, type Results, samplesOf } from "../realistic/results.ts";
 import { type Row, rows } from "../realistic/rows.ts";
 import { rows as sdkRows } from "../sdk/rows.ts";
+import { partNames, recorded, secureRows } from "./recordings.ts";
 
-export const recordedPath = join(repositoryRoot, "test/bench/record/results.recorded.json");
-export const contentionPath = join(repositoryRoot, "test/bench/record/contention.recorded.json");
-export const contentionServers = ["Quorate", "Redis", "PostgreSQL"];
+const contentionServers = ["Quorate", "Redis", "PostgreSQL"];
 export const pagePaths = ["README.md", "docs/overview.md", "docs/benchmarks.md", "docs/operations/sizing.md"].map(
   (path) => join(repositoryRoot, path),
 );
-/** The rows that are also measured with TLS and auth. */
-export const secureRows = ["put", "get", "put-lone", "put-lone-3-warm"];
 
 /** A smaller difference is within the noise of three runs. */
 const minRatio = 1.25;
 const servers = ["quorate", "etcd"] as const;
 
 export function writePages(): void {
-  const results = readResults(recordedPath);
-  for (const path of pagePaths) writeFileSync(path, updatePage(readFileSync(path, "utf8"), results));
+  for (const path of pagePaths) writeFileSync(path, updatePage(readFileSync(path, "utf8")));
 }
 
 /** Replaces the text between each `<!-- generated: NAME -->` and the next `<!-- end -->`. */
-export function updatePage(page: string, results: Results): string {
+export function updatePage(page: string): string {
   return page.replace(/(<!-- generated: (\S+) -->\n).*?(<!-- end -->)/gs, (_, start, name, end) => {
-    const generate = parts[name];
-    if (generate === undefined) throw new Error(`failed to generate the part ${name}: no such part`);
-    return `${start}${generate(results)}\n${end}`;
+    const generate = sections[name];
+    if (generate === undefined) throw new Error(`failed to generate the section ${name}: no such section`);
+    return `${start}${generate()}\n${end}`;
   });
 }
 
-const parts: { readonly [name: string]: (results: Results) => string } = {
-  setup: ({ machine, servers }) => `${Object.values(servers).join(", ").replaceAll(" Version:", "")}. ${machine}.`,
-  readme: readmeFigures,
-  overview: (results) =>
-    comparisonTable(results, rowsNamed("put", "get", "put-lone-3-warm", "list-paged", "delete-prefix", "failover")),
-  sdk: sdkTable,
-  contention: contentionTable,
-  "contention-setup": contentionSetup,
-  fleet: fleetTable,
-  crash: crashSentence,
-  faster: (results) => verdictTable(results, "faster"),
-  similar: (results) => verdictTable(results, "similar"),
-  slower: (results) => verdictTable(results, "slower"),
-  secure: (results) => comparisonTable(results, rowsNamed(...secureRows), "secure"),
-  failover: failoverTable,
+const overviewRows = ["put", "get", "put-lone-3-warm", "list-paged", "delete-prefix", "failover"];
+
+const sections: { readonly [name: string]: () => string } = {
+  recordings: recordingsTable,
+  jobs: () => jobsTable(recorded("jobs")),
+  "readme-crash": () => readmeCrashSentence(recorded("crash")),
+  features: () => featuresTable(recorded("features")),
+  overview: () => comparisonTable(recorded("realistic"), rowsNamed(...overviewRows)),
+  sdk: () => sdkTable(recorded("sdk")),
+  contention: () => contentionTable(recorded("contention")),
+  fleet: () => fleetTable(recorded("fleet")),
+  crash: () => crashSentence(recorded("crash")),
+  faster: () => verdictTable(recorded("realistic"), "faster"),
+  similar: () => verdictTable(recorded("realistic"), "similar"),
+  slower: () => verdictTable(recorded("realistic"), "slower"),
+  secure: () => comparisonTable(recorded("secure"), rowsNamed(...secureRows), "secure"),
+  failover: () => failoverTable(recorded("realistic")),
   memory: memoryTable,
-  throughput: throughputTable,
+  throughput: () => throughputTable(recorded("secure")),
 };
 
 const rowsNamed = (...names: string[]): Row[] => rows.filter(({ name }) => names.includes(name));
@@ -117,40 +119,50 @@ function sdkTable(results: Results): string {
   return markdownTable(["Operations per second", ...contenders], lines);
 }
 
-function contentionTable(): string {
-  const lines = linesOf(readResults(contentionPath), contentionRows, contentionServers).map(({ cells }) => cells);
+function contentionTable(results: Results): string {
+  const lines = linesOf(results, contentionRows, contentionServers).map(({ cells }) => cells);
   return markdownTable(
     ["Workload", "Quorate, three members", "One Redis with fsync", "PostgreSQL advisory locks"],
     lines,
   );
 }
 
-function contentionSetup(): string {
-  const { machine, servers } = readResults(contentionPath);
-  return `${contentionServers
-    .map((name) => servers[name])
-    .join(", ")
-    .replace(" Version:", "")}. ${machine}.`;
+function recordingsTable(): string {
+  const lines = partNames.map((part) => {
+    const { machine, servers, samples } = recorded(part);
+    const runs = Math.min(...Object.values(samples).map(({ length }) => length));
+    const versions = Object.values(servers).join(", ").replaceAll(" Version:", "");
+    return [`[${part}](../test/bench/record/${part}.recorded.json)`, runs, versions, machine];
+  });
+  return markdownTable(["Part", "Runs", "Versions", "Machine"], lines);
 }
 
-function readmeFigures(results: Results): string {
-  const contenders = ["Quorate", "etcd3 on etcd", "Redis"];
-  const rateOf = (row: string, server: string): string =>
-    formatCount(Number(medianOf(results, `sdk-${row}`, server, "perSecond").toPrecision(2)));
-  const table = markdownTable(
-    ["Operations per second from one Node.js process", "Quorate", "`etcd3` on etcd", "Redis with `appendfsync always`"],
-    sdkRows
-      .filter(({ name }) => ["get", "put", "lock", "lock-single"].includes(name))
-      .map(({ name, title }) => [title, ...contenders.map((server) => rateOf(name, server))]),
-  );
-  const cpuRatioOf = (row: string): string =>
-    (medianOf(results, row, "quorate", "cpuMs") / medianOf(results, row, "etcd", "cpuMs")).toFixed(2);
-  const crashSeconds = (medianOf(results, "crash", "quorate", "lockMs") / 1000).toFixed(2);
-  return `${table}
+/** The best figure of each row is bold. */
+function jobsTable(results: Results): string {
+  const lines = jobRows.map((row) => {
+    const figures = jobSystems.map((name) => (isSupported(row, name) ? medianOf(results, row.name, name) : undefined));
+    const best = (row.isRate ? Math.max : Math.min)(...figures.filter((figure) => figure !== undefined));
+    const cellOf = (figure: number | undefined): string => {
+      if (figure === undefined) return "cannot wait";
+      const text = figure < 10 ? figure.toFixed(1) : formatCount(figure);
+      return figure === best ? `**${text}**` : text;
+    };
+    return [row.title, ...figures.map(cellOf)];
+  });
+  const titleOf = (name: string): string =>
+    name === "Quorate" ? name : /\S+ \d+\.\d+/.exec(results.servers[name]!)![0];
+  return markdownTable(["Job", ...jobSystems.map(titleOf)], lines);
+}
 
-A member uses ${cpuRatioOf("fleet-update")} times etcd's CPU time when 5,000 instances update their registrations, and ${cpuRatioOf("fleet-register")} times when they connect.
+function featuresTable(results: Results): string {
+  for (const { name } of featureRows) valuesOf(results, name, "Quorate", "large");
+  const { header, lines } = featureTable(results, featureRows);
+  return markdownTable(header, lines);
+}
 
-A killed process keeps its locks for 10 to 17 s. [Crash detection](docs/guide/sessions.md#crash-detection) is opt-in, and shortens that to ${crashSeconds} s.`;
+function readmeCrashSentence(results: Results): string {
+  const seconds = (medianOf(results, "crash", "quorate", "lockMs") / 1000).toFixed(2);
+  return `A killed process keeps its locks for 10 to 17 s. [Crash detection](docs/guide/sessions.md#crash-detection) is opt-in, and shortens that to ${seconds} s.`;
 }
 
 function fleetTable(results: Results): string {
@@ -173,18 +185,18 @@ function crashSentence(results: Results): string {
   return `The next holder has the lock ${timeOf("lockMs")} after SIGKILL, and a resolver removes the instance after ${timeOf("resolverMs")}.`;
 }
 
-function memoryTable(results: Results): string {
-  const lineOf = (title: string, row: string): string[] => [
+function memoryTable(): string {
+  const lineOf = (title: string, results: Results, row: string): string[] => [
     title,
     ...servers.map((server) => formatCount(medianOf(results, row, server, "anonymousMib"))),
   ];
   return markdownTable(
     ["Anonymous memory of a member, MiB", "Quorate", "etcd"],
     [
-      ...memoryPhases.map(({ name, title }) => lineOf(title, name)),
-      lineOf("serving gets from 200,000 keys of 1 KiB", "get"),
-      lineOf("listing all of those keys", "list-all"),
-      lineOf("while 5,000 instances update their registrations", "fleet-update"),
+      ...memoryPhases.map(({ name, title }) => lineOf(title, recorded("memory"), name)),
+      lineOf("serving gets from 200,000 keys of 1 KiB", recorded("realistic"), "get"),
+      lineOf("listing all of those keys", recorded("realistic"), "list-all"),
+      lineOf("while 5,000 instances update their registrations", recorded("fleet"), "fleet-update"),
     ],
   );
 }

@@ -1,70 +1,110 @@
-// `npm run bench -- record`: the one run from which the figures in the README and the docs are generated.
-import { execFileSync } from "node:child_process";
+// `npm run bench -- record`: the runs from which the figures in the README and the docs are generated.
+import { copyFileSync, mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { firstMissing } from "../../compat/interop/prepare.ts";
 import { repositoryRoot } from "../../support/paths.ts";
+import { findPostgres } from "../../support/postgres.ts";
+import { runContention } from "../contention/contention.ts";
 import { runCrash } from "../crash/crash.ts";
+import { runFeatures } from "../features/features.ts";
 import { runFleet } from "../fleet/fleet.ts";
+import { runJobs } from "../jobs/jobs.ts";
 import { describeMachine } from "../lib/machine.ts";
 import { runMemory } from "../memory/memory.ts";
-import { parseFlags, UsageError } from "../options.ts";
+import { parseFlags, selectionOf, UsageError } from "../options.ts";
 import { runRealistic } from "../realistic/realistic.ts";
 import { addFigures, type Recorder, type Results, saveResults } from "../realistic/results.ts";
 import { runSdk } from "../sdk/sdk.ts";
-import { etcdTarget, quorateTarget } from "../target.ts";
-import { recordedPath, secureRows, writePages } from "./pages.ts";
+import { redisVersion } from "../systems/redis.ts";
+import { commitOf, etcdTarget, quorateTarget } from "../target.ts";
+import { writePages } from "./pages.ts";
+import { type PartName, partNames, recordingPath, secureRows } from "./recordings.ts";
 
 export const recordUsage = `Usage: npm run bench -- record [options]
 
-Runs the benchmarks that the README and the docs quote, replaces the recorded samples, and regenerates those pages.
-Needs Linux, Go, redis-server, a file descriptor limit above 5,000, and an idle machine for about 45 minutes.
+Runs the benchmarks that the README and the docs quote, replaces their recorded samples, and regenerates those pages.
+Needs Linux and an idle machine. test/bench/README.md lists the programs and the time that each part needs.
   --etcd DIR    compares with the etcd and etcdctl in DIR
+  --parts A,B   default ${partNames.join(",")}
+  --runs N      overrides the number of runs of each part, except crash
   --pages-only  regenerates the pages from the recorded samples instead
   --help
 `;
 
+interface Plan {
+  readonly etcdDir: string;
+  readonly runs: string | undefined;
+  /** The file for the samples. */
+  readonly out: string;
+}
+
+type Benchmark = (args: readonly string[], record?: Recorder) => Promise<number>;
+
+const flagsOf = ({ etcdDir, runs }: Plan, defaultRuns: number): string[] => [
+  `--etcd=${etcdDir}`,
+  `--runs=${runs ?? defaultRuns}`,
+];
+
+/** Each writes its samples to `out`, and resolves with an exit status. */
+const parts: { readonly [Name in PartName]: (plan: Plan) => Promise<number> } = {
+  // ZooKeeper's JVM needs the long warm-up.
+  jobs: (plan) => runJobs([...flagsOf(plan, 3), "--warm-up=20", `--out=${plan.out}`]),
+  features: (plan) => runFeatures([...flagsOf(plan, 3), "--warm-up=10", `--out=${plan.out}`]),
+  sdk: async (plan) => collect(plan, runSdk, [...flagsOf(plan, 3), "--seconds=1"], { redis: await redisVersion() }),
+  async contention(plan) {
+    // The benchmark omits a peer that is not installed, but the page needs both.
+    await redisVersion();
+    if (findPostgres() === undefined)
+      throw new UsageError("failed to find PostgreSQL: it is not installed; run apt-get install postgresql");
+    return runContention([...flagsOf(plan, 5), `--out=${plan.out}`]);
+  },
+  realistic: (plan) =>
+    collect(plan, runRealistic, [...flagsOf(plan, 3), "--probe-runs=0", "--modes=plain", "--kills=9"]),
+  // This measures plaintext again, because a row's figure depends on the rows that its server has run before.
+  secure: (plan) => collect(plan, runRealistic, [...flagsOf(plan, 3), "--probe-runs=0", `--rows=${secureRows}`]),
+  fleet: (plan) => collect(plan, runFleet, flagsOf(plan, 3)),
+  crash: (plan) => collect(plan, runCrash, []),
+  memory: (plan) => collect(plan, runMemory, flagsOf(plan, 1)),
+};
+
+async function collect({ etcdDir, out }: Plan, run: Benchmark, args: readonly string[], peers = {}): Promise<number> {
+  const quorate = `${quorateTarget().version} (${commitOf(repositoryRoot)})`;
+  const servers = { quorate, ...(run !== runCrash && { etcd: etcdTarget(etcdDir).version }), ...peers };
+  const results: Results = { machine: describeMachine(tmpdir()), servers, samples: {} };
+  const status = await run(args, (cell, figures) => addFigures(results, cell, figures));
+  saveResults(out, results);
+  return status;
+}
+
 export async function runRecord(args: readonly string[]): Promise<number> {
-  const flag = { type: "boolean" } as const;
-  const flags = parseFlags(args, { etcd: { type: "string" }, "pages-only": flag, help: flag });
+  const [text, flag] = [{ type: "string" }, { type: "boolean" }] as const;
+  const flags = parseFlags(args, { etcd: text, parts: text, runs: text, "pages-only": flag, help: flag });
   if (flags.help) {
     process.stdout.write(recordUsage);
     return 0;
   }
   if ((flags.etcd === undefined) === (flags["pages-only"] === undefined))
     throw new UsageError("pass either --etcd or --pages-only");
-  if (flags.etcd !== undefined) saveResults(recordedPath, await measure(flags.etcd));
-  writePages();
+  if (flags.etcd === undefined) writePages();
+  else await record(selectionOf("parts", flags.parts, partNames), flags.etcd, flags.runs);
   return 0;
 }
 
-const outputOf = (program: string, ...args: string[]): string =>
-  execFileSync(program, args, { cwd: repositoryRoot, encoding: "utf8" }).trim();
-
-async function measure(etcdDir: string): Promise<Results> {
-  if (firstMissing("redis-server") !== undefined) throw new UsageError("redis-server is not installed");
-  const servers = {
-    quorate: `${quorateTarget().version} (${outputOf("git", "describe", "--always", "--dirty")})`,
-    etcd: etcdTarget(etcdDir).version,
-    redis: outputOf("redis-server", "--version").replace(/ server v=(\S+).*/, " $1"),
-  };
-  const results: Results = { machine: describeMachine(tmpdir()), servers, samples: {} };
-  const record: Recorder = (cell, figures) => addFigures(results, cell, figures);
-  const etcd = `--etcd=${etcdDir}`;
-  const realistic = [etcd, "--runs=3", "--probe-runs=0"];
-  const partialPath = join(tmpdir(), "quorate-bench-record.json");
-  let hasFailed = false;
-  for (const [run, args] of [
-    [runRealistic, [...realistic, "--modes=plain", "--kills=9"]],
-    [runRealistic, [...realistic, "--modes=secure", `--rows=${secureRows}`, "--reuse"]],
-    [runSdk, [etcd, "--runs=3", "--seconds=1"]],
-    [runFleet, [etcd, "--runs=3"]],
-    [runCrash, []],
-    [runMemory, [etcd, "--runs=1"]],
-  ] as const) {
-    if ((await run(args, record)) !== 0) hasFailed = true;
-    saveResults(partialPath, results);
+/** Changes the checkout only at the end, so that later parts see a clean commit. A failure keeps the finished parts. */
+async function record(selected: readonly PartName[], etcdDir: string, runs: string | undefined): Promise<void> {
+  const staging = mkdtempSync(join(tmpdir(), "quorate-bench-record-"));
+  const finished: PartName[] = [];
+  try {
+    for (const part of selected) {
+      const out = join(staging, part);
+      process.stderr.write(`recording ${part} to ${out}\n`);
+      if ((await parts[part]({ etcdDir, runs, out })) !== 0)
+        throw new Error(`failed to record ${part}: a run failed; the samples are in ${out}`);
+      finished.push(part);
+    }
+  } finally {
+    for (const part of finished) copyFileSync(join(staging, part), recordingPath(part));
+    writePages();
   }
-  if (hasFailed) throw new Error(`failed to record the benchmarks: a run failed; the samples are in ${partialPath}`);
-  return results;
+  rmSync(staging, { recursive: true });
 }

@@ -7,7 +7,7 @@ import { repositoryRoot } from "../../support/paths.ts";
 import { mustRun } from "../../support/process.ts";
 import { describeMachine } from "../lib/machine.ts";
 import { type Results, saveResults } from "../realistic/results.ts";
-import { etcdTarget, quorateTarget } from "../target.ts";
+import { commitOf, etcdTarget, quorateTarget } from "../target.ts";
 import { startConsul } from "./consul.ts";
 import { startMembers } from "./etcd-api.ts";
 import { startOneRedis } from "./redis.ts";
@@ -30,8 +30,7 @@ interface Locations {
 
 async function startCheckout(checkout: string, site: Site): Promise<System> {
   const system = await startMembers(quorateTarget("quorate", join(checkout, "dist/bin/quorate.js")), checkout, site);
-  const commit = await mustRun("git", ["describe", "--always", "--dirty"], { cwd: checkout });
-  return { ...system, version: `${system.version} (${commit.stdout.trim()})` };
+  return { ...system, version: `${system.version} (${commitOf(checkout)})` };
 }
 
 const starters: { readonly [Name in SystemName]: (site: Site, locations: Locations) => Promise<System> } = {

@@ -87,12 +87,7 @@ export const cliRows: readonly Row[] = [
     quorate: command(keysOf, "export %", key),
     consul: command(keysOf, "kv export %", key),
   }),
-  row(
-    "cli-export-yaml",
-    "`export --format yaml` of N keys",
-    1000,
-    command(keysOf, "export % --format yaml", /k\d+"?:/g),
-  ),
+  row("cli-export-yaml", "`export --format yaml` of N keys", 1000, command(keysOf, "export % --format yaml", key)),
   row("cli-import", "`import` of N keys", 200, {
     quorate: importing("import keys.json"),
     consul: importing("kv import @keys.json"),

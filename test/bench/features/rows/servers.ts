@@ -6,7 +6,7 @@ import { createInterface } from "node:readline";
 import { Readable } from "node:stream";
 import { decode, encode } from "dns-packet";
 import { waitFor } from "../../../support/wait.ts";
-import { times } from "../../lib/repeat.ts";
+import { timeOnce, times } from "../../lib/repeat.ts";
 import {
   type Bench,
   type Measure,
@@ -65,7 +65,7 @@ function consulApi(prepare: Prepare, path: string, item: RegExp): Measure {
   return async (bench, size) => {
     const name = await prepare(bench, size);
     const url = `${(await registryOf(bench)).url}${path.replace("%", name)}`;
-    await waitFor("the server has all data", async () => (await request(url)).match(item)?.length === size);
+    await waitFor(`${url} has ${size} results`, async () => (await request(url)).match(item)?.length === size);
     return timeOf(async () => JSON.parse(await request(url)));
   };
 }
@@ -75,7 +75,6 @@ async function blockingQuery(bench: Bench, size: number): Promise<number> {
   const Name = await serviceOf(bench, size);
   const { url } = await registryOf(bench);
   const ID = uniqueName("instance");
-  bench.defer(() => request(`${url}/v1/agent/service/deregister/${ID}`, { method: "PUT" }));
   let index = "0";
   const untilListed = async (port: number): Promise<void> => {
     for (let isListed = false; !isListed;) {
@@ -84,28 +83,37 @@ async function blockingQuery(bench: Bench, size: number): Promise<number> {
       isListed = ((await response.json()) as { Service: { Port: number } }[]).some((it) => it.Service.Port === port);
     }
   };
-  return timeOf((Port) => {
+  const ms = await timeOf((Port) => {
     const body = JSON.stringify({ ID, Name, Address: "127.0.0.1", Port });
     return Promise.all([untilListed(Port), request(`${url}/v1/agent/service/register`, { method: "PUT", body })]);
   });
+  await request(`${url}/v1/agent/service/deregister/${ID}`, { method: "PUT" });
+  return ms;
 }
 
 const headers = { "quorate-console": "1" };
 
-/** Times a request of a page. Of a stream, that is the time to its first message. */
-function page(prepare: Prepare, path: string): Measure {
+async function firstMessage(response: Response): Promise<void> {
+  const input = Readable.fromWeb(response.body!);
+  const [line] = await once(createInterface({ input }), "line");
+  assert.equal(JSON.parse(line).error, undefined);
+  input.destroy();
+}
+
+/** Times the first request of a page, because the console caches some responses. */
+function page(
+  prepare: Prepare,
+  path: string,
+  read = (response: Response): Promise<unknown> => response.text(),
+): Measure {
   return async (bench, size) => {
     const name = await prepare(bench, size);
     const url = `${await consoleOf(bench)}${path.replace("%", name)}`;
-    return timeOf(async () => {
+    await request(`${await consoleOf(bench)}/session`, { headers });
+    return timeOnce(async () => {
       const response = await fetch(url, { headers });
       assert(response.ok, `failed to request ${url}: ${response.status}`);
-      if (!response.headers.get("content-type")!.includes("x-ndjson") || path.includes("export"))
-        return response.text();
-      const input = Readable.fromWeb(response.body!);
-      const [line] = await once(createInterface({ input }), "line");
-      assert.equal(JSON.parse(line).error, undefined);
-      return input.destroy();
+      await read(response);
     });
   };
 }
@@ -119,7 +127,7 @@ export const serverRows: readonly Row[] = [
     "consul-health",
     "Consul API: health of N instances",
     100,
-    withConsul(consulApi(serviceOf, "/v1/health/service/%?passing", /"Port":\s*8080/g)),
+    withConsul(consulApi(serviceOf, "/v1/health/service/%?passing", /"Checks":/g)),
   ),
   row(
     "consul-services",
@@ -143,8 +151,8 @@ export const serverRows: readonly Row[] = [
   row("console-overview", "console: the overview, with N keys", 1000, page(keysOf, "/overview")),
   row("console-keys", "console: browse a prefix of N keys", 1000, page(keysOf, "/keys/children?prefix=%")),
   row("console-export", "console: export N keys", 1000, page(keysOf, "/keys/export?format=jsonl&prefix=%")),
-  row("console-services", "console: list N services", 50, page(servicesOf, "/services")),
-  row("console-service", "console: a service of N instances", 100, page(serviceOf, "/services/%")),
+  row("console-services", "console: list N services", 50, page(servicesOf, "/services", firstMessage)),
+  row("console-service", "console: a service of N instances", 100, page(serviceOf, "/services/%", firstMessage)),
   row("console-locks", "console: list N locks", 100, page(locksOf, "/coordination")),
   row("console-leases", "console: list N leases", 100, page(locksOf, "/leases")),
   row("console-config", "console: a release of N settings", 200, page(releaseOf, "/configs/values?version=1&name=%")),
