@@ -71,7 +71,11 @@ async function registration(job: Job, callers: number, instances: number): Promi
   return medianOf(job, async (round) => {
     const instance = instanceOf(instances + round);
     const ms = await readers.time(instances + 1, () => owner.register(job.name, instance));
-    for (const list of lists) assert(list().some(({ port }) => port === instance.port));
+    for (const list of lists)
+      assert(
+        list().some(({ port }) => port === instance.port),
+        "a caller lacks the new instance",
+      );
     await readers.time(instances, () => owner.deregister(job.name, instance.id));
     return ms;
   });
