@@ -5,18 +5,10 @@ import { ContextEmitter } from "../../../sdk/internal/async-context.ts";
 import { safeEmit } from "../../../sdk/internal/safe-emit.ts";
 import { type Warn, warnFor } from "../../../sdk/internal/warn.ts";
 import { ListWatch } from "../../internal/list-watch.ts";
-import { mayBeEntry, type PersistentEntry } from "../records/registry-entry.ts";
-import { addressesOf, type ServiceEndpoint, toEndpoints } from "./endpoint.ts";
+import { mayBeEntry, type PersistentEntry, type RegistryEntry } from "../records/registry-entry.ts";
+import { addressesOf, type ServiceEndpoint } from "./endpoint.ts";
 import { InstancesByService, type ServiceDelta } from "./instances-by-service.ts";
-import {
-  isOnlyExpired,
-  type MergedInstance,
-  membersOf,
-  registeredAddresses,
-  type ServiceInstance,
-  toMergedInstances,
-  toServiceInstance,
-} from "./service-instance.ts";
+import { isOnlyExpired, type MergedInstance, registeredAddresses, type ServiceInstance } from "./service-instance.ts";
 
 /** Options of {@link Registry.openCatalog}. `timeout` and `signal` apply to the wait for the initial list. */
 export interface CatalogOptions extends CallOptions {
@@ -58,13 +50,9 @@ export class Catalog
   }>
   implements AsyncDisposable
 {
-  readonly #client: Client;
   readonly #namePrefix: string;
   readonly #range: ListWatch<Uint8Array>;
   readonly #instances: InstancesByService;
-  /** Cache of endpoints by service, filled on demand. */
-  readonly #endpoints = new Map<string, readonly ServiceEndpoint[]>();
-  readonly #merged = new Map<string, readonly MergedInstance[]>();
   #revision = 0n;
   #isUnconfirmed = false;
   #isClosed = false;
@@ -81,7 +69,6 @@ export class Catalog
   ) {
     super();
     this.#namePrefix = namePrefix;
-    this.#client = client;
     this.#instances = new InstancesByService(
       client,
       (service) => service.startsWith(namePrefix) || (includeParent && `${service}/` === namePrefix),
@@ -109,39 +96,32 @@ export class Catalog
 
   /** @internal Returns the endpoints of a service that receive traffic, sorted by key. Empty for an unknown service. */
   endpoints(service: string): readonly ServiceEndpoint[] {
-    const known = this.#endpoints.get(service);
-    if (known !== undefined) return known;
-    const stored = this.#instances.endpointsOf(service);
-    const endpoints = toEndpoints(this.#client, service, stored);
-    if (stored.length > 0) this.#endpoints.set(service, endpoints);
-    return endpoints;
+    return this.#instances.get(service)?.list("endpoints") ?? [];
   }
 
   /** Returns all instances of a service with their health, sorted by key. Empty for an unknown service. */
   instances(service: string): readonly ServiceInstance[] {
-    const members = membersOf(this.#client, service, this.#instances.entriesOf(service));
-    return members.map((member) => toServiceInstance(this.#client, member));
+    return this.#instances.get(service)?.list("instances").slice() ?? [];
   }
 
   /** @internal Returns the revision of the last write to one of the keys that a service has. */
   revisionOf(service: string): bigint {
-    const entries = this.#instances.entriesOf(service);
+    const entries = this.#entriesOf(service);
     return entries.reduce((newest, { modRevision }) => (modRevision > newest ? modRevision : newest), 0n);
   }
 
   /** @internal Like {@link instances}, but with one entry for each address. */
   mergedInstances(service: string): readonly MergedInstance[] {
-    const known = this.#merged.get(service);
-    if (known !== undefined) return known;
-    const members = membersOf(this.#client, service, this.#instances.entriesOf(service));
-    const instances = toMergedInstances(this.#client, service, members);
-    if (instances.length > 0) this.#merged.set(service, instances);
-    return instances;
+    return this.#instances.get(service)?.list("merged") ?? [];
   }
 
   /** @internal Returns the records of the persistent instances of a service. */
   persistent(service: string): readonly PersistentEntry[] {
-    return this.#instances.entriesOf(service).filter((entry) => entry.type === "instances");
+    return this.#entriesOf(service).filter((entry) => entry.type === "instances");
+  }
+
+  #entriesOf(service: string): readonly RegistryEntry[] {
+    return [...(this.#instances.get(service)?.entries() ?? [])];
   }
 
   /** The store revision that the catalog reflects. */
@@ -208,10 +188,6 @@ export class Catalog
     const deltas = this.#instances.apply(batch);
     this.#isUnconfirmed = this.#range.isUnconfirmed;
     const services = [...deltas.keys()];
-    for (const service of services) {
-      this.#endpoints.delete(service);
-      this.#merged.delete(service);
-    }
     const isFirst = this.#revision === 0n;
     this.#revision = batch.revision;
     if (services.length === 0 && !isFirst) return;

@@ -4,7 +4,6 @@ import {
   identityOf,
   instancePrefix,
   type LocatedScope,
-  placeKeyOf,
   type ServiceIdentity,
   serviceOf,
 } from "../records/endpoint-record.ts";
@@ -48,57 +47,45 @@ export const addressesOf = ({
 }: Pick<ServiceEndpoint, "host" | "port" | "ports">): readonly string[] =>
   [port, ...ports.values()].map((each) => `${host.toLowerCase()} ${each}`);
 
-/** Groups instances into endpoints, sorted by key. */
-export function toEndpoints<M>(
-  scope: LocatedScope,
-  service: string,
-  instances: readonly StoredInstance<M>[],
-): readonly ServiceEndpoint<M>[] {
-  const places = new Map<string, StoredInstance<M>[]>();
-  for (const kv of instances) {
-    const key = placeKeyOf(kv.key, kv.value);
-    const place = places.get(key);
-    if (place === undefined) places.set(key, [kv]);
-    else place.push(kv);
-  }
-  const endpoints = [...places].map(([key, members]) => toEndpoint(scope, service, key, members));
-  return endpoints.sort((a, b) => (a.key < b.key ? -1 : 1));
-}
-
-/** Caches single-process endpoints by record, because most entries of a long list are unchanged between updates. */
-const known = new WeakMap<StoredInstance<unknown>, ServiceEndpoint<unknown>>();
-
-function toEndpoint<M>(
+/** Merges the instances, of which there is at least one, whose `placeKeyOf` is `key`. */
+export function toEndpoint<M>(
   scope: LocatedScope,
   service: string,
   key: string,
   members: readonly StoredInstance<M>[],
 ): ServiceEndpoint<M> {
-  const [only] = members.length === 1 ? members : [];
-  const cached = only && known.get(only);
-  if (cached !== undefined) return cached as ServiceEndpoint<M>;
+  let oldest = members[0]!;
+  let newest = oldest;
+  let weight = 0;
+  let revision = 0n;
+  let isPermanent = false;
+  for (const member of members) {
+    const { instance } = member.value;
+    if (member.createRevision < oldest.createRevision) oldest = member;
+    if (member.createRevision >= newest.createRevision) newest = member;
+    if (member.modRevision > revision) revision = member.modRevision;
+    weight += instance?.weight ?? 1;
+    isPermanent ||= instance ? instance.isPersistent === true : member.leaseId === 0n;
+  }
   // Use the oldest process, so that starting another one does not change the endpoint's identity or metadata.
-  const oldest = members.reduce((a, b) => (a.createRevision <= b.createRevision ? a : b));
   const { address, metadata, zone, ports, instance } = oldest.value;
-  const isPermanent = members.some(({ leaseId, value }) =>
-    value.instance ? value.instance.isPersistent : leaseId === 0n,
-  );
-  const { leaseId, value: newest } = members.reduce((a, b) => (a.createRevision > b.createRevision ? a : b));
-  const sinceMs = newest.instance?.since?.getTime() ?? 0;
-  const endpoint = {
+  const { host, port } = splitAddress(address);
+  const id = key.slice(instancePrefix(scope, service).length);
+  const owner = id.includes("/") ? (serviceOf(scope, key) ?? service) : service;
+  const sinceMs = newest.value.instance?.since?.getTime() ?? 0;
+  return {
     key,
-    id: key.slice(instancePrefix(scope, service).length),
+    id,
     address,
-    ...splitAddress(address),
+    host,
+    port,
     ports,
     metadata,
     zone,
-    weight: members.reduce((sum, { value }) => sum + (value.instance?.weight ?? 1), 0),
+    weight,
     incarnation: instance === undefined ? `${key}@${oldest.createRevision}` : `${instance.id}/${instance.epoch}`,
-    registrant: isPermanent ? undefined : { ...identityOf(scope, serviceOf(scope, key) ?? service), sinceMs, leaseId },
+    registrant: isPermanent ? undefined : Object.assign(identityOf(scope, owner), { sinceMs, leaseId: newest.leaseId }),
     registeredAt: instance?.since,
-    revision: members.reduce((newest, { modRevision }) => (modRevision > newest ? modRevision : newest), 0n),
+    revision,
   };
-  if (only !== undefined) known.set(only, endpoint);
-  return endpoint;
 }

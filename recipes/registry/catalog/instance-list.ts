@@ -9,14 +9,15 @@ import {
   type EndpointRecord,
   instancePrefix,
   isInstanceOf,
+  type LocatedScope,
   placeKeyOf,
-  type RegistryScope,
   readEndpoint,
   serviceOf,
   stateSegment,
 } from "../records/endpoint-record.ts";
 import { readGoZero } from "../records/go-zero.ts";
 import { toEntry } from "../records/registry-entry.ts";
+import { type ServiceEndpoint, toEndpoint } from "./endpoint.ts";
 
 export type StoredInstance<M> = Pick<
   KeyValue<EndpointRecord<M>>,
@@ -31,8 +32,12 @@ export interface CachedEndpoints<M> {
   readonly savedAt: Date;
 }
 
-export interface InstanceState<M> {
-  readonly instances: readonly StoredInstance<M>[];
+/** Endpoints by key. `undefined` stands for one that is gone. */
+export type EndpointEdits<M> = Map<string, ServiceEndpoint<M> | undefined>;
+
+export interface InstanceChange<M> {
+  /** The endpoints whose instances have changed. The receiver may modify the map. */
+  readonly edits: EndpointEdits<M>;
   readonly revision: bigint;
   /**
    * Keys of endpoints that lost an instance in this change without a graceful deregistration: the lease expired,
@@ -48,8 +53,8 @@ export interface InstanceListOptions<M> extends Pick<ListWatchOptions<M>, "accep
   readonly codec: Codec<EndpointRecord<M>, never>;
   /** Whether keys nested deeper under the prefix also belong to the service. */
   readonly nested: boolean;
-  /** Called with the full list after each change. */
-  readonly onChange: (state: InstanceState<M>) => void;
+  /** Called after each batch, even if it has changed no endpoint. */
+  readonly onChange: (change: InstanceChange<M>) => void;
   /** Called for a malformed record or one that the codec rejects. The key's last valid version is kept. */
   readonly onInvalid: (key: string, error: QuorateError) => void;
   readonly warn: Warn;
@@ -59,11 +64,12 @@ export interface InstanceListOptions<M> extends Pick<ListWatchOptions<M>, "accep
 
 export class InstanceList<M> {
   readonly #options: InstanceListOptions<M>;
-  readonly #scope: RegistryScope;
+  readonly #scope: LocatedScope;
   readonly #mirror = new RangeMirror<EndpointRecord<M>, StoredInstance<M>>((kv) =>
     this.#isOurs(kv.key, kv.value) && kv.value.instance?.state !== "leaving" ? kv : undefined,
   );
-  readonly #instances = this.#mirror.entries;
+  /** The instances by the key of their endpoint. */
+  readonly #places = new Map<string, readonly StoredInstance<M>[]>();
   /** Why each instance with a state record is not listed, if it is not. By the key of that record. */
   readonly unlisted = new Map<string, "unhealthy" | "drained">();
   #hasAnswer = false;
@@ -86,17 +92,54 @@ export class InstanceList<M> {
     });
   }
 
+  get instances(): readonly StoredInstance<M>[] {
+    return [...this.#mirror.entries.values()];
+  }
+
+  get endpointCount(): number {
+    return this.#places.size;
+  }
+
   /**
    * Seeds the list from the cache, unless the cluster has already responded. Cached instances that no longer exist are
    * later reported as vanished.
    */
   begin({ instances, revision, savedAt }: CachedEndpoints<M>): boolean {
     if (this.#hasAnswer) return false;
+    const edits: EndpointEdits<M> = new Map();
+    const { entries } = this.#mirror;
     for (const instance of instances) {
-      if (this.#isOurs(instance.key, instance.value)) this.#instances.set(instance.key, instance);
+      if (!this.#isOurs(instance.key, instance.value)) continue;
+      this.#replace(entries.get(instance.key), instance, edits);
+      entries.set(instance.key, instance);
     }
-    this.#options.onChange({ instances: [...this.#instances.values()], revision, vanished: new Set(), savedAt });
+    this.#options.onChange({ edits: this.#withEndpoints(edits), revision, vanished: new Set(), savedAt });
     return true;
+  }
+
+  /** Updates the places of a key's old and new instance, and adds their keys to `edits`. */
+  #replace(before: StoredInstance<M> | undefined, after: StoredInstance<M> | undefined, edits: EndpointEdits<M>): void {
+    if (before !== undefined) {
+      const key = placeKeyOf(before.key, before.value);
+      const others = this.#places.get(key)!.filter((member) => member !== before);
+      this.#places.set(key, others);
+      edits.set(key, undefined);
+    }
+    if (after !== undefined) {
+      const key = placeKeyOf(after.key, after.value);
+      this.#places.set(key, this.#places.get(key)?.concat(after) ?? [after]);
+      edits.set(key, undefined);
+    }
+  }
+
+  /** Fills in the endpoints of `edits`, and drops the places that are empty. */
+  #withEndpoints(edits: EndpointEdits<M>): EndpointEdits<M> {
+    for (const key of edits.keys()) {
+      const members = this.#places.get(key)!;
+      if (members.length === 0) this.#places.delete(key);
+      else edits.set(key, toEndpoint(this.#scope, this.#options.service, key, members));
+    }
+    return edits;
   }
 
   /** Decodes the registrations of go-zero first. The codec rejects them, because only their keys identify them. */
@@ -124,17 +167,23 @@ export class InstanceList<M> {
   #apply(batch: WatchBatch<EndpointRecord<M>>): void {
     this.#hasAnswer = true;
     this.#applyStates(batch);
+    const edits: EndpointEdits<M> = new Map();
     const vanished = new Set<string>();
     const rejected: InvalidEvent[] = [];
     for (const { key, before, after, event } of this.#mirror.apply(batch)) {
       if (event?.type === "invalid" && this.#isInstanceKey(event)) rejected.push(event);
+      if (before !== after) this.#replace(before, after, edits);
       if (after !== undefined) continue;
       // A graceful deregistration writes a tombstone before it deletes the key.
       if (event?.type === "put") vanished.delete(placeKeyOf(key, event.kv.value));
       else if (before !== undefined) vanished.add(placeKeyOf(key, before.value));
     }
-    const instances = [...this.#instances.values()];
-    this.#options.onChange({ instances, revision: batch.revision, vanished, savedAt: undefined });
+    this.#options.onChange({
+      edits: this.#withEndpoints(edits),
+      revision: batch.revision,
+      vanished,
+      savedAt: undefined,
+    });
     for (const { key, error } of rejected) this.#options.onInvalid(key, error);
   }
 
@@ -143,7 +192,8 @@ export class InstanceList<M> {
     if (isFullState) this.unlisted.clear();
     for (const event of events) {
       this.unlisted.delete(event.key);
-      const entry = event.type === "invalid" ? toEntry(this.#scope, event.kv) : undefined;
+      if (event.type !== "invalid") continue;
+      const entry = toEntry(this.#scope, event.kv);
       if (!this.#options.nested && entry?.service !== this.#options.service) continue;
       if (entry?.type !== "status" && entry?.type !== "instances") continue;
       if (entry.value.isDrained) this.unlisted.set(event.key, "drained");

@@ -3,7 +3,8 @@ import type { Client, KeyValue, WatchBatch } from "../../../sdk/index.ts";
 import { mapInSlices } from "../../../sdk/internal/time-slice.ts";
 import { RangeMirror } from "../../../sdk/internal.ts";
 import { placeKeyOf } from "../records/endpoint-record.ts";
-import { type EndpointEntry, isRegistration, type RegistryEntry, toEntry } from "../records/registry-entry.ts";
+import { isRegistration, type RegistryEntry, toEntry } from "../records/registry-entry.ts";
+import { ServiceEntries } from "./service-entries.ts";
 
 /** How a change affected one service. */
 export interface ServiceDelta {
@@ -22,13 +23,12 @@ interface Touching {
 }
 
 type EntryBatch = WatchBatch<RegistryEntry | undefined>;
-type Instances = Map<string, RegistryEntry>;
 
 export class InstancesByService {
   readonly #client: Client;
   readonly #isIncluded: (service: string) => boolean;
   readonly #mirror = new RangeMirror<RegistryEntry | undefined, RegistryEntry>(({ value }) => value);
-  readonly #services = new Map<string, Instances>();
+  readonly #services = new Map<string, ServiceEntries>();
 
   /** Tracks only services for which `isIncluded` returns `true`. */
   constructor(client: Client, isIncluded: (service: string) => boolean) {
@@ -55,19 +55,12 @@ export class InstancesByService {
 
   /** Names of the services that have instances in any state, unsorted. */
   get names(): string[] {
-    const hasInstance = (entries: Instances): boolean => {
-      for (const { type } of entries.values()) if (type !== "checkers" && type !== "heartbeats") return true;
-      return false;
-    };
-    return [...this.#services].filter(([, entries]) => hasInstance(entries)).map(([name]) => name);
+    return [...this.#services].filter(([, entries]) => entries.hasInstance).map(([name]) => name);
   }
 
-  entriesOf(service: string): readonly RegistryEntry[] {
-    return [...(this.#services.get(service)?.values() ?? [])];
-  }
-
-  endpointsOf(service: string): readonly EndpointEntry[] {
-    return this.entriesOf(service).filter((entry) => entry.type === "endpoint");
+  /** Returns `undefined` for a service without keys. */
+  get(service: string): ServiceEntries | undefined {
+    return this.#services.get(service);
   }
 
   /** Applies a watch batch and returns the affected services. */
@@ -79,9 +72,8 @@ export class InstancesByService {
       touched.set(service, touching);
       return touching;
     };
-    const remove = (entry: RegistryEntry, revision: bigint, isGraceful: boolean): void => {
+    const noteRemoval = (entry: RegistryEntry, revision: bigint, isGraceful: boolean): void => {
       const { key, service } = entry;
-      const instances = this.#services.get(service)!;
       const { vanished, removed } = touch(service, revision);
       if (entry.type === "endpoint") {
         const place = placeKeyOf(key, entry.value);
@@ -91,22 +83,23 @@ export class InstancesByService {
         if (isGraceful) vanished.delete(place);
         else vanished.add(place);
       }
-      instances.delete(key);
-      if (instances.size === 0) this.#services.delete(service);
     };
-    for (const { key, before, after, event } of this.#mirror.apply(batch)) {
+    for (const { before, after, event } of this.#mirror.apply(batch)) {
       // A restore can lower the revision of a key; the service still changed at the revision of the resync.
       const revision = event === undefined || batch.kind === "resync" ? batch.revision : event.modRevision;
-      if (before !== undefined && before.service !== after?.service) remove(before, revision, event?.type === "put");
+      if (before !== undefined && before.service !== after?.service)
+        noteRemoval(before, revision, event?.type === "put");
+      if (before !== undefined) this.#services.get(before.service)!.set(before, false);
       if (after === undefined) continue;
       touch(after.service, revision);
-      const instances: Instances = this.#services.get(after.service) ?? new Map();
-      this.#services.set(after.service, instances.set(key, after));
+      const entries = this.#services.get(after.service) ?? new ServiceEntries(this.#client, after.service);
+      this.#services.set(after.service, entries);
+      entries.set(after, true);
     }
     for (const [service, { vanished, removed }] of touched) {
-      if (vanished.size > 0) {
-        for (const { key, value } of this.endpointsOf(service)) vanished.delete(placeKeyOf(key, value));
-      }
+      const entries = this.#services.get(service)!;
+      if (entries.isEmpty) this.#services.delete(service);
+      for (const place of vanished) if (entries.hasEndpoint(place)) vanished.delete(place);
       for (const place of removed) if (!vanished.has(place)) removed.delete(place);
     }
     return touched;

@@ -18,7 +18,7 @@ import {
   resultsOf,
   type StatusRecord,
 } from "../records/state-record.ts";
-import { addressesOf, type ServiceEndpoint, toEndpoints } from "./endpoint.ts";
+import { addressesOf, type ServiceEndpoint, toEndpoint } from "./endpoint.ts";
 import type { StoredInstance } from "./instance-list.ts";
 
 /** The current result of a health check. */
@@ -129,7 +129,7 @@ export function membersOf(scope: RegistryScope, service: string, entries: readon
 }
 
 export const toServiceInstance = (scope: RegistryScope, { stored, health }: Member): ServiceInstance => ({
-  ...toEndpoints(scope, health.service, [stored])[0]!,
+  ...toEndpoint(scope, health.service, placeKeyOf(stored.key, stored.value), [stored]),
   ...health,
   key: stored.key,
   registrationId: stored.value.instance?.id,
@@ -142,21 +142,16 @@ export function toMergedInstances(
   service: string,
   members: readonly Member[],
 ): readonly MergedInstance[] {
-  const places = new Map<string, Member[]>();
-  for (const member of members) {
-    const key = placeKeyOf(member.stored.key, member.stored.value);
-    places.set(key, [...(places.get(key) ?? []), member]);
-  }
-  const instances = [...places.values()].map((place) => {
+  const places = Map.groupBy(members, ({ stored }) => placeKeyOf(stored.key, stored.value));
+  return [...places].map(([key, place]) => {
     const state = (["listed", "unhealthy"] as const).find((one) => place.some(({ health }) => health.state === one));
     const shown = place.filter(({ health }) => health.state === (state ?? health.state));
     const stored = shown.map((member) => member.stored);
     const createRevision = shown
       .map((one) => one.createRevision ?? one.stored.createRevision)
       .reduce((a, b) => (a < b ? a : b));
-    return { ...toEndpoints(scope, service, stored)[0]!, ...shown[0]!.health, createRevision };
+    return { ...toEndpoint(scope, service, key, stored), ...shown[0]!.health, createRevision };
   });
-  return instances.sort((a, b) => (a.key < b.key ? -1 : 1));
 }
 
 /** Whether an instance is unhealthy only because heartbeats are missing, which an outage of the registry explains. */

@@ -230,11 +230,13 @@ export function endpointCodec(schema?: StandardSchema): Codec<EndpointRecord, ne
   return {
     name: "endpoint",
     encode: rejectEncode,
-    decode: async (stored) => {
+    decode: (stored) => {
       const record = parseEndpoint(decoder.decode(stored));
       // The record of a leaving instance carries no metadata to validate.
-      const isValidated = schema !== undefined && record.instance?.state !== "leaving";
-      return !isValidated ? record : { ...record, metadata: await validate(schema, record.metadata) };
+      if (schema === undefined || record.instance?.state === "leaving") return record;
+      const withMetadata = (metadata: unknown): EndpointRecord => ({ ...record, metadata });
+      const validated = validate(schema, record.metadata);
+      return validated instanceof Promise ? validated.then(withMetadata) : withMetadata(validated);
     },
   };
 }
@@ -276,6 +278,7 @@ function parseInstance(value: unknown): Instance | undefined {
   const { id, epoch, version, weight, place, state, since, ask, isPersistent } = fieldsOf(value, "Instance");
   if (typeof id !== "string" || typeof epoch !== "number")
     throw new TypeError("invalid Instance: expected an id and an epoch");
+  const sinceMs = typeof since === "string" ? Date.parse(since) : Number.NaN;
   return {
     id,
     epoch,
@@ -283,7 +286,7 @@ function parseInstance(value: unknown): Instance | undefined {
     weight: typeof weight === "number" && weight >= 0 ? weight : 1,
     place: typeof place === "string" ? place : undefined,
     state: state === "leaving" ? state : "listed",
-    since: typeof since === "string" && !Number.isNaN(Date.parse(since)) ? new Date(since) : undefined,
+    since: Number.isNaN(sinceMs) ? undefined : new Date(sinceMs),
     ...(isDrainRequest(ask) ? { ask } : {}),
     ...(isPersistent === true ? { isPersistent } : {}),
   };

@@ -36,7 +36,7 @@ export type RegistryEntry =
   | EndpointEntry
   | PersistentEntry
   | Entry<"status", StatusRecord>
-  | Entry<"heartbeats", HeartbeatRecord>
+  | (Entry<"heartbeats", HeartbeatRecord> & { readonly id: string })
   | Entry<"checkers", unknown>;
 
 const markers = [Buffer.from('"Addr"'), Buffer.from(stateMarker)];

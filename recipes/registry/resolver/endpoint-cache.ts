@@ -33,7 +33,8 @@ export class EndpointCache<M> {
   readonly #codec: Codec<EndpointRecord<M>, never>;
   readonly #ending = new AbortController();
   readonly #staleForMs: () => number;
-  #text: string | undefined;
+  /** Returns the content of the next write, if one is due. */
+  #serialize: (() => string) | undefined;
   #writing: Promise<void> | undefined;
   #isFailing = false;
   readonly #warn: Warn;
@@ -61,8 +62,13 @@ export class EndpointCache<M> {
     this.#touchTimer = repeat(systemClock, touchIntervalMs, () => void this.#touch());
   }
 
-  /** Schedules a write of the list, after any write in progress. */
-  save(instances: readonly StoredInstance<M>[], revision: bigint): void {
+  /** Schedules a write of the list, after any write in progress. The list is only read then, so a change costs nothing. */
+  save(list: { readonly instances: readonly StoredInstance<M>[] }, revision: bigint): void {
+    this.#serialize = () => this.#textOf(list.instances, revision);
+    this.#writing ??= this.#write();
+  }
+
+  #textOf(instances: readonly StoredInstance<M>[], revision: bigint): string {
     const stored = {
       version: formatVersion,
       service: this.#service,
@@ -74,8 +80,7 @@ export class EndpointCache<M> {
         value: value.text,
       })),
     };
-    this.#text = `${JSON.stringify(stored, null, 2)}\n`;
-    this.#writing ??= this.#write();
+    return `${JSON.stringify(stored, null, 2)}\n`;
   }
 
   /**
@@ -120,9 +125,9 @@ export class EndpointCache<M> {
   }
 
   async #write(): Promise<void> {
-    while (this.#text !== undefined) {
-      const text = this.#text;
-      this.#text = undefined;
+    while (this.#serialize !== undefined) {
+      const text = this.#serialize();
+      this.#serialize = undefined;
       try {
         await replaceFile(this.path, text);
         this.#isFailing = false;

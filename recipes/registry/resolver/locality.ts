@@ -35,20 +35,42 @@ export function groupByZone<T extends Located>(all: readonly T[], zones: readonl
   // Instances without a zone may be spread over many, so their number says nothing about the size of one.
   const capacities = capacitiesOf(weighted.filter(({ zone }) => zone !== undefined));
   const total = [...capacities.values()].reduce((sum, capacity) => sum + capacity, 0);
-  const groups: ZoneGroup<T>[] = [];
+  const preferred = [...new Set(zones)].filter((zone) => capacities.has(zone));
+  const shares = sharesOf(
+    preferred.map((zone) => capacities.get(zone)!),
+    total,
+    capacities.size,
+  );
+  const groups = [...preferred, undefined].map((zone, index) => ({
+    zone,
+    instances: weighted.filter((instance) => groupOf(instance, zones) === zone),
+    share: shares[index]!,
+  }));
+  return groups.filter(({ instances }) => instances.length > 0);
+}
+
+const groupOf = ({ zone }: Located, zones: readonly string[]): string | undefined =>
+  zone !== undefined && zones.includes(zone) ? zone : undefined;
+
+/**
+ * Returns the share of each preferred zone, followed by that of all other instances.
+ *
+ * @param preferred The capacities of the preferred zones, nearest first; 0 for one without instances.
+ * @param total The capacity of all `zoneCount` zones that have instances.
+ */
+export function sharesOf(preferred: readonly number[], total: number, zoneCount: number): readonly number[] {
   let remaining = 1;
-  for (const zone of new Set(zones)) {
-    const capacity = capacities.get(zone);
-    if (capacity === undefined) continue;
-    const average = capacities.size === 1 ? capacity : (total - capacity) / (capacities.size - 1);
+  const shares = preferred.map((capacity) => {
+    if (capacity === 0) return 0;
+    const average = zoneCount === 1 ? capacity : (total - capacity) / (zoneCount - 1);
     const limit = (overprovisioningFactor * capacity) / average;
     // The limit of the largest zone is above 1, so nothing remains if all zones are preferred.
     const share = limit > remaining - minShare ? remaining : limit;
-    groups.push({ zone, instances: weighted.filter((instance) => instance.zone === zone), share });
     remaining -= share;
-  }
-  const others = weighted.filter(({ zone }) => zone === undefined || !zones.includes(zone));
-  return others.length === 0 ? groups : [...groups, { zone: undefined, instances: others, share: remaining }];
+    return share;
+  });
+  shares.push(remaining);
+  return shares;
 }
 
 /** Returns a group's instances with their shares of all calls as weights, for balancers that know only weights. */

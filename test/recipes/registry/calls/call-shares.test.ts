@@ -10,12 +10,12 @@ import {
 } from "../../../../recipes/registry/calls/service-caller.ts";
 import type { ServiceEndpoint } from "../../../../recipes/registry/catalog/endpoint.ts";
 import { Balancer } from "../../../../recipes/registry/resolver/balancer.ts";
-import { leastPendingStrategy } from "../../../../recipes/registry/resolver/pick.ts";
 import { systemClock } from "../../../../sdk/internal/clock.ts";
 import { systemRandom } from "../../../../sdk/internal/random.ts";
 import { createRandom } from "../../../../server/lib/random.ts";
 import { type Simulation, simulate } from "../../../support/simulation.ts";
 import { sleep } from "../../../support/wait.ts";
+import { listStrategy } from "../resolver/list-strategy.ts";
 
 const strategies = ["weighted", "leastPending", "consistentHash", "roundRobin", "random"] as const;
 const range = (length: number): number[] => Array.from({ length }, (_, index) => index);
@@ -90,7 +90,7 @@ function shareOfLast(
 ): number {
   const source = createRandom(1);
   const random = { ...systemRandom, next: () => source.next() };
-  const strategy = leastPendingStrategy();
+  const strategy = listStrategy("leastPending");
   const instances = weights.map((weight, index) => ({ key: String(index), weight, pending: streams, calls: 0 }));
   instances.at(-1)!.pending = 0;
   /** The call that ends first comes last. */
@@ -259,7 +259,7 @@ test("an instance that hangs gets few calls, also if it is heavier than the othe
     [2, 1, 1, 1],
     [4, 1, 1, 1, 1],
   ]) {
-    const strategy = leastPendingStrategy();
+    const strategy = listStrategy("leastPending");
     const instances = weights.map((weight, index) => ({ key: String(index), weight, pending: 0 }));
     const hung = instances[0]!;
     for (let count = 0; count < 10_000; count++) if (strategy(instances, undefined, random) === hung) hung.pending += 1;
