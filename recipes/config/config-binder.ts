@@ -12,6 +12,7 @@ import {
   yamlMapping,
 } from "./config-value.ts";
 import { type Variable, variableName } from "./config-variables.ts";
+import { type Steps, wait } from "./pass-pacer.ts";
 import type { SchemaNode } from "./schema-node.ts";
 
 export type Checked<T> = { readonly value: T } | { readonly issues: readonly SourceProblem[] };
@@ -38,6 +39,9 @@ const maxAttempts = 64;
 /** Deeper values keep their first reading. The cost of a value grows with the length of its path. */
 const maxDepth = 64;
 
+/** The number of values between two readings of the clock. */
+const valuesPerCheck = 64;
+
 /** Binds one list of states. It is never reused, so that a running instance gets what a new one would load. */
 export class ConfigBinder {
   readonly #root: SchemaNode;
@@ -55,6 +59,7 @@ export class ConfigBinder {
   #bound: readonly BoundState[] = [];
   /** Set once a name turns up that the JSON Schema does not describe. */
   #needsReads = false;
+  #valueCount = 0;
 
   constructor(root: SchemaNode, states: readonly ConfigSourceState[], clock: Clock) {
     this.#root = root;
@@ -63,12 +68,10 @@ export class ConfigBinder {
   }
 
   /** Returns the first attempt that passes `check`, or else the earliest one with the fewest issues. */
-  async bind<T>(
-    check: (input: unknown) => Promise<Checked<T>>,
-  ): Promise<Checked<T> & { bound: readonly BoundState[] }> {
+  *bind<T>(check: (input: unknown) => Steps<Checked<T>>): Steps<Checked<T> & { bound: readonly BoundState[] }> {
     let best: { issues: readonly SourceProblem[]; bound: readonly BoundState[] } | undefined;
     for (let attempt = 1; attempt <= maxAttempts; attempt++) {
-      const bound = await this.#bindStates();
+      const bound = yield* this.#bindStates();
       const input = mergeTrees(bound.map(({ tree }) => tree));
       // The other branches of a tagged union may have suggested the wrong readings.
       if ([...this.#unions].filter((node) => node.narrow(valueAt(input, node.path))).length > 0) {
@@ -77,21 +80,21 @@ export class ConfigBinder {
         continue;
       }
       // Only the reads count: the output may contain proxies, and some schemas throw on them.
-      if (this.#needsReads) await check(this.#root.observe(input));
+      if (this.#needsReads) yield* check(this.#root.observe(input));
       // The reads, or a later source, may have revealed the name of a variable.
       if (this.#matches.some(([node, part, names]) => node.matching(part) !== names)) continue;
-      const problems = bound.flatMap((state) => state.problems);
-      if (problems.length > 0) return { issues: problems, bound };
-      const outcome = { ...(await check(input)), bound };
-      if ("value" in outcome) return outcome;
-      if (best === undefined || costOf(outcome.issues) < costOf(best.issues)) best = outcome;
+      if (bound.some(({ problems }) => problems.length > 0))
+        return { issues: bound.flatMap(({ problems }) => problems), bound };
+      const outcome = yield* check(input);
+      if ("value" in outcome) return { value: outcome.value, bound };
+      if (best === undefined || costOf(outcome.issues) < costOf(best.issues)) best = { ...outcome, bound };
       if (!this.#advance(outcome.issues)) break;
     }
     const message = `failed to match the variables to the schema in ${maxAttempts} attempts; use a document instead`;
     return best ?? { issues: [{ path: [], message }], bound: this.#bound };
   }
 
-  async #bindStates(): Promise<readonly BoundState[]> {
+  *#bindStates(): Steps<readonly BoundState[]> {
     this.#ambiguous = [];
     this.#unions.clear();
     this.#matches = [];
@@ -99,7 +102,7 @@ export class ConfigBinder {
     for (const [index, state] of this.#states.entries()) {
       const bound = this.#bound[index]!;
       const { tree, texts } = state.variables ? this.#nameVariables(state.variables, bound) : state;
-      bound.tree = (await this.#bindValue(tree, this.#root, index, texts, [])) as ConfigTree;
+      bound.tree = (yield* this.#bindValue(tree, this.#root, index, texts, [])) as ConfigTree;
     }
     return this.#bound;
   }
@@ -139,44 +142,51 @@ export class ConfigBinder {
   }
 
   /** `path` locates the value in `texts`. It differs from that of `node` inside a key that holds a document. */
-  async #bindValue(
+  *#bindValue(
     parsed: unknown,
     node: SchemaNode,
     layer: number,
     texts: SourceTexts | undefined,
     path: Path,
-  ): Promise<unknown> {
-    const value = texts === undefined ? parsed : await this.#read(parsed, texts[pathId(path)], node, layer);
+  ): Steps<unknown> {
+    const value = texts === undefined ? parsed : yield* this.#read(parsed, texts[pathId(path)], node, layer);
     if (value === yamlMapping) {
       // Malformed YAML stays text, which the schema then rejects.
-      const document = await parseDocument(parsed as string).catch((error: Error) => {
+      const parsing = parseDocument(parsed as string).catch((error: Error) => {
         if (isExcessive(error)) this.#bound[layer]!.problems.push({ path: node.path, message: error.message });
       });
-      return document ? this.#bindValue(document.tree, node, layer, document.texts, []) : parsed;
+      const document = yield* wait(parsing);
+      return document ? yield* this.#bindValue(document.tree, node, layer, document.texts, []) : parsed;
     }
-    if ((!isTree(value) && !Array.isArray(value)) || node.path.length >= maxDepth) return value;
-    if (node.isUnion) this.#unions.add(node);
-    const entries: [string, unknown][] = [];
-    for (const [name, inner] of Object.entries(value)) {
-      await yieldIfBusy(this.#clock);
+    if ((!isTree(value) && !Array.isArray(value)) || node.depth >= maxDepth) return value;
+    if (node.shape.isUnion) this.#unions.add(node);
+    const { problems, undeclared, variables } = this.#bound[layer]!;
+    const isList = Array.isArray(value);
+    const entries: [string, unknown][] = Object.entries(value);
+    for (const entry of entries) {
+      const pause = ++this.#valueCount % valuesPerCheck === 0 ? yieldIfBusy(this.#clock) : undefined;
+      if (pause !== undefined) yield pause;
+      const name = entry[0];
+      const inner = entry[1];
+      const child = node.child(name);
       // The merge would drop it.
-      if (isReserved(name))
-        this.#bound[layer]!.problems.push({ path: node.child(name).path, message: "reserved property name" });
-      if (isTree(value) && inner !== undefined && !node.declared.has(name)) {
-        this.#needsReads ||= !node.child(name).isDescribed;
-        this.#bound[layer]!.undeclared.push([node, name]);
-        if (!this.#bound[layer]!.variables.has(pathId([...node.path, name]))) node.supplied.add(name);
+      if (isReserved(name)) problems.push({ path: child.path, message: "reserved property name" });
+      if (!isList && inner !== undefined && !node.declared.has(name)) {
+        this.#needsReads ||= !child.isDescribed;
+        undeclared.push([node, name]);
+        if (variables.size === 0 || !variables.has(pathId(child.path))) node.supply(name);
       }
-      entries.push([name, await this.#bindValue(inner, node.child(name), layer, texts, [...path, name])]);
+      if (!isSettled(inner, child, texts, path, name))
+        entry[1] = yield* this.#bindValue(inner, child, layer, texts, [...path, name]);
     }
-    return Array.isArray(value) ? entries.map(([, item]) => item) : Object.fromEntries(entries);
+    return isList ? entries.map(([, item]) => item) : Object.fromEntries(entries);
   }
 
-  async #read(parsed: unknown, text: string | undefined, node: SchemaNode, layer: number): Promise<unknown> {
+  *#read(parsed: unknown, text: string | undefined, node: SchemaNode, layer: number): Steps<unknown> {
     if (text === undefined && typeof parsed !== "string" && !isInexactInteger(parsed)) return parsed;
     const id = JSON.stringify([layer, node.path, parsed]);
     if (!this.#choices.has(id)) {
-      const readings = await node.select(readingsOf(parsed, text, this.#states[layer]!.isDocument));
+      const readings = yield* node.select(readingsOf(parsed, text, this.#states[layer]!.isDocument));
       this.#choices.set(id, { id, readings, index: 0 });
     }
     const choice = this.#choices.get(id)!;
@@ -192,7 +202,7 @@ export class ConfigBinder {
   #advance(issues: readonly SourceProblem[]): boolean {
     const blamed = new Set(issues.map(({ path }) => path.reduce((node, name) => node.child(name), this.#root)));
     const nodes = [...blamed].flatMap(({ lineage }) =>
-      lineage.filter((node) => blamed.has(node) || node.isUnion || node.preprocessor),
+      lineage.filter((node) => blamed.has(node) || node.shape.isUnion || node.shape.preprocessor),
     );
     nodes.sort((a, b) => b.path.length - a.path.length);
     const groups = new Map(nodes.map((node) => [node, [] as Choice[]]));
@@ -211,6 +221,20 @@ export class ConfigBinder {
     }
     return changed.size > 0;
   }
+}
+
+/** Whether a scalar has the one type that the schema allows, and no other reading of that type. That is the usual case. */
+function isSettled(
+  value: unknown,
+  node: SchemaNode,
+  texts: SourceTexts | undefined,
+  parent: Path,
+  name: string,
+): boolean {
+  if (typeof value !== node.shape.soleType) return false;
+  // A quoted text may also be meant with its quotes.
+  if (typeof value === "string") return texts?.[pathId([...parent, name])] === undefined;
+  return typeof value === "boolean" || typeof value === "number";
 }
 
 /** A wrong type may be due to the reading, so an issue such as "too small" is the better one to report. */

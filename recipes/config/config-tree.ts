@@ -17,8 +17,8 @@ export const isReserved = (name: string): boolean => forbidden.has(name);
 
 /** Returns why a path is invalid, or `undefined` if it is valid. */
 export function problemOf(path: Path): string | undefined {
-  if (path.some((name) => name === "")) return "empty path segment";
-  return path.some((name) => forbidden.has(name)) ? "reserved property name" : undefined;
+  if (path.includes("")) return "empty path segment";
+  return path.some(isReserved) ? "reserved property name" : undefined;
 }
 
 export function isTree(value: unknown): value is ConfigTree {
@@ -63,8 +63,9 @@ export type DeepReadonly<T> = T extends (...args: never[]) => unknown
 /** Returns the paths at which two values differ, descending while both sides are plain objects. */
 export function differingPaths(before: unknown, after: unknown, at: Path = [], found: Path[] = []): readonly Path[] {
   if (isTree(before) && isTree(after)) {
-    const added = Object.keys(after).filter((name) => !Object.hasOwn(before, name));
-    for (const name of Object.keys(before).concat(added)) {
+    const names = Object.keys(before);
+    for (const name of Object.keys(after)) if (!Object.hasOwn(before, name)) names.push(name);
+    for (const name of names) {
       if (!Object.is(before[name], after[name])) differingPaths(before[name], after[name], [...at, name], found);
     }
   } else if (!isDeepStrictEqual(before, after)) found.push(at);
@@ -97,9 +98,14 @@ export const exceedsDepth = (value: unknown, maxDepth: number): boolean =>
 
 /** Returns the paths of the outermost values below `value` that satisfy `isMatch`. */
 export function findPaths(value: unknown, isMatch: (value: unknown, path: Path) => boolean, at: Path = []): Path[] {
-  if (at.length > 0 && isMatch(value, at)) return [at];
-  if (!Array.isArray(value) && !isTree(value)) return [];
-  return Object.entries(value).flatMap(([name, inner]) => findPaths(inner, isMatch, [...at, name]));
+  const found: Path[] = [];
+  const visit = (inner: unknown, path: Path): void => {
+    if (path.length > 0 && isMatch(inner, path)) found.push(path);
+    else if (Array.isArray(inner) || isTree(inner))
+      for (const name of Object.keys(inner)) visit((inner as ConfigTree)[name], [...path, name]);
+  };
+  visit(value, at);
+  return found;
 }
 
 /** Returns whether `path` is `ancestor` or lies below it. */
@@ -118,6 +124,10 @@ export class PathPatterns {
 
   constructor(patterns: readonly (string | Path)[]) {
     for (const pattern of patterns) this.add(typeof pattern === "string" ? parseStoredPattern(pattern) : pattern);
+  }
+
+  get isEmpty(): boolean {
+    return !this.#root.isEnd && this.#root.children.size === 0;
   }
 
   add(path: Pattern): void {
@@ -140,6 +150,7 @@ export class PathPatterns {
   }
 
   #matches(path: Path, mayBeLonger: boolean): boolean {
+    if (this.isEmpty) return false;
     const visit = (node: PatternNode | undefined, depth: number): boolean => {
       if (node === undefined || node.isEnd) return node !== undefined;
       const name = path[depth];
@@ -203,7 +214,9 @@ export function textsOf(secret: unknown): string[] {
 
 /** Returns the {@link textsOf} all secrets in `value`. */
 export const secretTextsOf = (value: unknown, secrets: PathPatterns): string[] =>
-  findPaths(value, (_, path) => secrets.has(path)).flatMap((path) => textsOf(valueAt(value, path)));
+  secrets.isEmpty
+    ? []
+    : findPaths(value, (_, path) => secrets.has(path)).flatMap((path) => textsOf(valueAt(value, path)));
 
 /** Returns whether `value` is one of the secret `texts`, or contains one, as a connection string does. */
 export function quotesAny(value: unknown, texts: readonly string[]): boolean {

@@ -52,6 +52,8 @@ function isOutOfRange(token: string): boolean {
 export function parseValue(text: string): unknown {
   // A failure of `JSON.parse` is slow.
   if (!/^\s*([-\d"[{]|true|false|null)/.test(text)) return text;
+  const number = Number(text);
+  if (Number.isSafeInteger(number) && String(number) === text) return number;
   let value: unknown;
   try {
     value = parseJson(text);

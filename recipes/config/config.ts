@@ -18,6 +18,7 @@ import { keepAliveDuring, type Timer } from "../../sdk/internal/clock.ts";
 import { safeEmit } from "../../sdk/internal/safe-emit.ts";
 import { yieldIfBusy } from "../../sdk/internal/time-slice.ts";
 import { adaptLogger, throttle, type Warn, warn } from "../../sdk/internal/warn.ts";
+import { isPromiseLike } from "../../sdk/internal.ts";
 import { type ConfigDiagnostics, configChannel } from "../diagnostics.ts";
 import { reasonOf } from "../errors.ts";
 import { callSafely } from "../internal/callbacks.ts";
@@ -36,7 +37,6 @@ import {
   findPaths,
   maskSecrets,
   maskTexts,
-  mergeTrees,
   type Path,
   PathPatterns,
   pathText,
@@ -45,6 +45,7 @@ import {
   valueAt,
 } from "./config-tree.ts";
 import { ConfigValidator } from "./config-validator.ts";
+import { PassPacer } from "./pass-pacer.ts";
 import { changedPaths, copySettings, freezeSettings, isSamePart } from "./settings.ts";
 import { SourceSet, type States, type Substitute } from "./source-set.ts";
 
@@ -106,6 +107,7 @@ export class Config<T>
   readonly #validator: ConfigValidator<T>;
   readonly #timing: Timing;
   readonly #applyBackoff: Backoff;
+  readonly #pacer: PassPacer;
   readonly #sources: SourceSet;
   readonly #secrets: PathPatterns;
   readonly #restartRequired: PathPatterns;
@@ -128,7 +130,7 @@ export class Config<T>
   #work: Promise<unknown> = Promise.resolve();
   /** The pass that has not started yet. It serves every update until then. */
   #nextPass: Promise<void> | undefined;
-  /** Delays the next pass for a source that asked for it. */
+  /** Delays the next pass while the pacer asks for a pause. */
   #delayTimer: Timer | undefined;
   /** Set while `apply` has failed for the newest state. */
   #retry: { readonly attempt: number; readonly cause: Slot | undefined; readonly timer: Timer } | undefined;
@@ -150,8 +152,11 @@ export class Config<T>
     this.#timing = clients[0] ?? systemTiming;
     const logger = options.logger ? adaptLogger(options.logger) : clients.find(({ logger }) => logger)?.logger;
     this.#logger = logger?.child?.({ part: "config" });
+    this.#pacer = new PassPacer(this.#timing.clock);
     this.#sources = new SourceSet(sources, options.lastGood, {
-      onUpdate: (delayMs) => {
+      pacer: this.#pacer,
+      onUpdate: () => {
+        const { delayMs } = this.#pacer;
         if (delayMs === 0) void this.#requestPass();
         else this.#delayTimer ??= this.#timing.clock.setTimer(delayMs, () => void this.#requestPass());
       },
@@ -330,7 +335,8 @@ export class Config<T>
     // A configuration that is still starting may yet fall back.
     const { closedError } = this.#sources;
     if (closedError !== undefined && this.#accepted !== undefined && !this.#isClosed) void this.#close(closedError);
-    const [state, previous] = [this.#deriveState(), this.#state];
+    const state = this.#deriveState();
+    const previous = this.#state;
     if (state === previous) return;
     this.#state = state;
     safeEmit(() => this.emit("state", state, previous));
@@ -376,6 +382,8 @@ export class Config<T>
       failure = await begin();
     }
     if (failure !== undefined) throw failure;
+    // The first pass also loads and compiles code, which says nothing about the next.
+    this.#pacer.reset();
     this.#updateState();
     if (this.#isFromCluster) await this.#waitFor(this.#outcomeHandled, { timeout, signal }).catch(ignoreTimeout);
   }
@@ -401,9 +409,10 @@ export class Config<T>
   // --- the loop ---
 
   #enqueue<R>(work: () => Promise<R>): Promise<R> {
-    const done = this.#work.then(work).finally(() => this.#sources.onHandled());
+    const done = this.#work.then(work);
+    const onHandled = (): void => this.#sources.onHandled();
     // The caller receives the error.
-    this.#work = done.catch(() => undefined);
+    this.#work = done.then(onHandled, onHandled);
     return done;
   }
 
@@ -484,7 +493,8 @@ export class Config<T>
   /** Validates `states`, passes them to `apply` and makes them current. Returns why that failed, if it did. */
   async #attempt(states: States, cause: Slot | undefined, { isNewest }: { isNewest: boolean }) {
     for (const state of states) for (const path of state?.secrets ?? []) this.#secrets.add(path);
-    const valid = await this.#monitor("the schema", () => this.#validator.validate(this.#sources.slots, states));
+    const validated = this.#pacer.run(this.#validator.validate(this.#sources.slots, states));
+    const valid = validated instanceof Promise ? await this.#monitor("the schema", validated) : validated;
     if (valid instanceof ConfigError) return { error: valid, isRetryable: false };
     if (this.#isClosed) return { error: invalid("the configuration was closed"), isRetryable: false };
     for (const warning of valid.warnings)
@@ -492,12 +502,15 @@ export class Config<T>
     this.#schemaWarnings = valid.warnings;
 
     const trees = this.#treesOf(states);
-    const [previous, next] = [this.#accepted, freezeSettings(valid.value, mergeTrees(trees))];
-    this.#followSecrets(trees, next);
-    const paths = changedPaths(previous, next);
+    const previous = this.#accepted;
+    const { next, paths } = this.#pacer.measure(() => {
+      const next = freezeSettings(valid.value, trees);
+      this.#followSecrets(trees, next);
+      return { next, paths: changedPaths(previous, next) };
+    });
     try {
-      if (paths.length > 0)
-        await this.#monitor("the `apply` callback", () => this.#options.apply?.(copySettings(next)));
+      const applied = paths.length > 0 ? this.#options.apply?.(copySettings(next)) : undefined;
+      if (isPromiseLike(applied)) await this.#monitor("the `apply` callback", applied);
     } catch (error) {
       return { error: applyFailure(error, this.#secretTexts(next, ...trees)), isRetryable: true, changed: paths };
     }
@@ -517,13 +530,13 @@ export class Config<T>
       const differences = paths.map((path) => differenceAt(path, previous, next, this.#secrets));
       this.#notify(replaced, { ...originOf(cause), differences });
     }
-    await this.#sources.saveLastGood();
+    if (this.#options.lastGood !== undefined) await this.#sources.saveLastGood();
     return undefined;
   }
 
   #report(error: ConfigError | undefined): void {
     // `apply` may have failed only because the process is shutting down, which says nothing about the state.
-    if (this.#isClosed) return;
+    if (this.#isClosed || !this.#sources.isReportWanted) return;
     const { schema, secrets = [] } = this.#options;
     const outcome = { error, schema, secrets, redact: (text: string) => this.#redact(text), warn: this.#warn };
     this.#outcomeHandled = this.#sources.report(outcome, this.#treesOf(this.#sources.newest));
@@ -545,6 +558,7 @@ export class Config<T>
 
   /** A schema can move a secret to another path, or build a connection string from it. */
   #followSecrets(trees: readonly ConfigTree[], output: unknown): void {
+    if (this.#secrets.isEmpty) return;
     const texts = trees.flatMap((tree) => secretTextsOf(tree, this.#secrets));
     const isMoved = (value: unknown, path: Path): boolean =>
       trees.every((tree) => valueAt(tree, path) !== value) && quotesAny(value, texts);
@@ -552,7 +566,7 @@ export class Config<T>
   }
 
   /** Warns while a callback of the application does not settle. Abandoning it before `close` would let two calls overlap. */
-  async #monitor<R>(callback: string, run: () => R | Promise<R>): Promise<R> {
+  async #monitor<R>(callback: string, running: PromiseLike<R>): Promise<R> {
     using _monitor = new RunMonitor({
       clock: this.#timing.clock,
       kind: "config",
@@ -563,7 +577,7 @@ export class Config<T>
       remedy: "All later updates wait for it, so give it a time limit",
       warn: this.#warn,
     });
-    return await raceAbort(Promise.resolve(run()), this.#abandoning.signal);
+    return await raceAbort(Promise.resolve(running), this.#abandoning.signal);
   }
 
   #reject(error: ConfigError, cause: Slot | undefined): void {

@@ -4,31 +4,9 @@ import type { SchemaObject as Schema } from "@cfworker/json-schema";
 import { isTypo } from "../../sdk/internal/options.ts";
 import { isTree, type Path, valueAt } from "./config-tree.ts";
 import { fold } from "./config-variables.ts";
-import { branchesOf, childrenOf } from "./json-schema.ts";
-
-/** A set of names that can be searched regardless of case and punctuation. */
-class Names extends Set<string> {
-  readonly #byFolded = new Map<string, readonly string[]>();
-
-  override add(name: string): this {
-    if (!this.has(name)) this.#byFolded.set(fold(name), [...(this.matching(name) ?? []), name]);
-    return super.add(name);
-  }
-
-  matching(name: string): readonly string[] | undefined {
-    return this.#byFolded.get(fold(name));
-  }
-}
-
-const constantsOf = (schema: Schema): readonly unknown[] | undefined =>
-  "const" in schema ? [schema.const] : schema.enum;
-
-function fits(value: unknown, schema: Schema): boolean {
-  const type = value === null ? "null" : Array.isArray(value) ? "array" : typeof value;
-  return constantsOf(schema)?.includes(value) ?? String(schema.type).replace("integer", "number").includes(type);
-}
-
-type Preprocessor = (input: unknown, context: object) => unknown;
+import { branchesOf } from "./json-schema.ts";
+import { type Steps, wait } from "./pass-pacer.ts";
+import { constantsOf, fits, Names, type Preprocessor, referenceKeywords, type SchemaShape } from "./schema-shape.ts";
 
 /** Returns `undefined` if the preprocessor throws. It gets a copy, because it may change its input. */
 async function outputOf(preprocess: Preprocessor, input: unknown): Promise<unknown> {
@@ -40,36 +18,49 @@ async function outputOf(preprocess: Preprocessor, input: unknown): Promise<unkno
   }
 }
 
-const referenceKeywords = ["$ref", "allOf", "anyOf", "oneOf"];
-const typeKeywords = ["type", "const", "enum", ...referenceKeywords];
-
-/** One path of a configuration, during one binding. */
+/** One path of a configuration, during one binding. Most are leaves, so each part is created on first use. */
 export class SchemaNode {
-  readonly path: Path;
-  /** The nodes from the root to this one. */
-  readonly lineage: readonly SchemaNode[];
-  /** The properties in the JSON Schema, and the names that the validator has read. */
-  readonly declared = new Names();
-  /** The names that the sources have, apart from variables. */
-  readonly supplied = new Names();
-  readonly #root: Schema;
-  readonly #branches: readonly Schema[];
+  readonly shape: SchemaShape;
+  readonly depth: number;
+  readonly #parent: SchemaNode | undefined;
+  readonly #name: string;
+  #path: Path | undefined;
+  #declared: Names;
+  #supplied: Names | undefined;
   /** The branches that give the types of the children. */
   #selected: readonly Schema[];
-  readonly #children = new Map<string, SchemaNode>();
+  #children: Map<string, SchemaNode> | undefined;
   #isRead = false;
   #isListed = false;
 
-  constructor(root: Schema, schemas: readonly unknown[] = [root], path: Path = [], above: readonly SchemaNode[] = []) {
-    this.path = path;
-    this.lineage = [...above, this];
-    this.#root = root;
-    this.#branches = branchesOf(schemas, root);
-    this.#selected = this.#branches;
-    for (const { properties = {}, propertyNames } of this.#branches) {
-      const listed = branchesOf([propertyNames], root).flatMap((schema) => constantsOf(schema) ?? []);
-      for (const name of [...Object.keys(properties), ...listed]) this.declared.add(String(name));
-    }
+  constructor(shape: SchemaShape, parent?: SchemaNode, name = "") {
+    this.shape = shape;
+    this.depth = parent === undefined ? 0 : parent.depth + 1;
+    this.#parent = parent;
+    this.#name = name;
+    this.#declared = shape.names;
+    this.#selected = shape.branches;
+  }
+
+  get path(): Path {
+    this.#path ??= this.#parent === undefined ? [] : [...this.#parent.path, this.#name];
+    return this.#path;
+  }
+
+  /** The nodes from the root to this one. */
+  get lineage(): readonly SchemaNode[] {
+    return [...(this.#parent?.lineage ?? []), this];
+  }
+
+  /** The properties in the JSON Schema, and the names that the validator has read. */
+  get declared(): ReadonlySet<string> {
+    return this.#declared;
+  }
+
+  /** Records a name that a source has, apart from variables. */
+  supply(name: string): void {
+    this.#supplied ??= new Names();
+    this.#supplied.add(name);
   }
 
   /** Deselects the branches of a union that the tags in `value` rule out, and returns whether there were any. */
@@ -81,60 +72,53 @@ export class SchemaNode {
     // If no branch is left, the schema may convert the tag.
     if (selected.length === this.#selected.length || !selected.some(({ properties }) => properties)) return false;
     this.#selected = selected;
-    this.#children.clear();
+    this.#children?.clear();
     return true;
   }
 
   #isOtherConstant(schema: unknown, tag: unknown): boolean {
-    const leaves = branchesOf([schema], this.#root).filter((part) => !referenceKeywords.some((word) => word in part));
+    const leaves = branchesOf([schema], this.shape.root).filter(
+      (part) => !referenceKeywords.some((word) => word in part),
+    );
     const constants = leaves.length === 1 ? constantsOf(leaves[0]!) : undefined;
     // The tag may not have its final reading yet.
     return constants?.length === 1 && String(constants[0]) !== String(tag);
   }
 
   child(name: string): SchemaNode {
-    if (!this.#children.has(name)) {
-      // A setting of another branch keeps its names, which `secrets` may list.
-      const isSelected = this.#selected.some(({ properties }) => valueAt(properties, [name]) !== undefined);
-      const branches = isSelected ? this.#selected : this.#branches;
-      const schemas = branches.flatMap((schema) => childrenOf(schema, name, fits([], schema)));
-      this.#children.set(name, new SchemaNode(this.#root, schemas, [...this.path, name], this.lineage));
+    this.#children ??= new Map();
+    let child = this.#children.get(name);
+    if (child === undefined) {
+      child = new SchemaNode(this.shape.child(name, this.#selected), this, name);
+      this.#children.set(name, child);
     }
-    return this.#children.get(name)!;
+    return child;
   }
 
   /** Returns the names that a part of a variable may mean. The array is replaced whenever they change. */
   matching(part: string): readonly string[] | undefined {
-    return this.declared.matching(part) ?? this.supplied.matching(part);
+    return this.#declared.matching(part) ?? this.#supplied?.matching(part);
   }
 
   /** Whether the JSON Schema has an entry for this path. */
   get isDescribed(): boolean {
-    return this.#branches.length > 0;
-  }
-
-  get isUnion(): boolean {
-    return this.#branches.filter(({ properties }) => properties).length > 1;
-  }
-
-  get preprocessor(): Preprocessor | undefined {
-    return this.#branches.map((schema) => schema["preprocess"]).find(Boolean);
+    return this.shape.branches.length > 0;
   }
 
   /** Returns the readings to try, best first. A coercing schema would accept one of the wrong type. */
-  async select(readings: readonly unknown[]): Promise<readonly unknown[]> {
-    const fitting = readings.filter((reading) => this.#branches.some((schema) => fits(reading, schema)));
+  *select(readings: readonly unknown[]): Steps<readonly unknown[]> {
+    const fitting = readings.filter((reading) => this.shape.branches.some((schema) => fits(reading, schema)));
     // A refinement that rejects null must not get "null" instead.
     if (fitting[0] === null) return [null];
-    const isTyped = this.isDescribed && this.#branches.every((schema) => typeKeywords.some((word) => word in schema));
-    const preprocess = this.preprocessor;
+    const { isTyped, preprocessor: preprocess } = this.shape;
     if (preprocess !== undefined) {
       // The types describe its output. It gets the text first, unless it has nothing to add to the typed reading.
       const texts = readings.filter((reading) => typeof reading === "string");
       const typed = isTyped ? fitting[0] : readings[0];
       const isPlain = typed === readings[0] || typeof typed === "boolean";
-      const isEnough = isPlain || typeof (await outputOf(preprocess, texts[0])) === "string";
-      const isKept = typed !== undefined && isEnough && isDeepStrictEqual(await outputOf(preprocess, typed), typed);
+      const isEnough = isPlain || typeof (yield* wait(outputOf(preprocess, texts[0]))) === "string";
+      const isKept =
+        typed !== undefined && isEnough && isDeepStrictEqual(yield* wait(outputOf(preprocess, typed)), typed);
       return [...new Set([...(isKept ? [typed] : []), ...texts, ...readings])];
     }
     if (!isTyped) return [...new Set([...fitting, ...readings])];
@@ -152,7 +136,8 @@ export class SchemaNode {
     const record = (name: string | symbol): string | symbol => {
       // After listing an object, a validator reads all of its names, declared or not.
       if (typeof name === "symbol" || name === "then" || name in (isListed ? value : {})) return name;
-      this.declared.add(name);
+      if (this.#declared === this.shape.names) this.#declared = this.#declared.copy();
+      this.#declared.add(name);
       this.#isRead = true;
       return name;
     };
@@ -171,13 +156,15 @@ export class SchemaNode {
     if (this.declared.has(name) || this.child(name).isDescribed) return false;
     // A hand-written schema may check a few names and return all of its input.
     if (this.#isRead && !this.#isListed && valueAt(output, [...this.path, name]) === undefined) return true;
-    return this.#branches.some(({ properties }) => properties) && !this.lineage.some((node) => node.preprocessor);
+    return (
+      this.shape.branches.some(({ properties }) => properties) && !this.lineage.some((node) => node.shape.preprocessor)
+    );
   }
 
   /** Returns the declared path that `name` probably means. It may be several names with the wrong separator. */
   nearest(name: string): Path | undefined {
     const [folded, names] = [fold(name), [...this.declared].filter((other) => fold(other) !== "")];
-    const meant = this.declared.matching(name)?.[0] ?? names.find((other) => isTypo(folded, fold(other)));
+    const meant = this.#declared.matching(name)?.[0] ?? names.find((other) => isTypo(folded, fold(other)));
     if (meant !== undefined) return [...this.path, meant];
     const parents = names.filter((other) => folded.startsWith(fold(other)));
     return parents.map((parent) => this.child(parent).nearest(folded.slice(fold(parent).length))).find(Boolean);

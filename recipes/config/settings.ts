@@ -8,6 +8,7 @@ import {
   findPaths,
   isTree,
   isWithin,
+  mergeTrees,
   type Path,
   valueAt,
 } from "./config-tree.ts";
@@ -26,14 +27,24 @@ function isOpaque(value: unknown): boolean {
 /** Copies plain objects and arrays, and passes each copy to `finish`. `structuredClone` would fail on a `URL`. */
 export function copySettings<T>(value: T, finish?: (copy: object) => void): T {
   if (!Array.isArray(value) && !isTree(value)) return value;
-  const copy = Object.setPrototypeOf(Array.isArray(value) ? [...value] : { ...value }, Object.getPrototypeOf(value));
-  for (const name of Object.keys(copy)) copy[name] = copySettings(copy[name], finish);
+  const copy = (Array.isArray(value) ? [...value] : { ...value }) as Record<string, unknown>;
+  const prototype: object | null = Object.getPrototypeOf(value);
+  if (prototype !== Object.getPrototypeOf(copy)) Object.setPrototypeOf(copy, prototype);
+  for (const name of Object.keys(copy)) {
+    const inner = copy[name];
+    if (typeof inner === "object") copy[name] = copySettings(inner, finish);
+  }
   finish?.(copy);
-  return copy;
+  return copy as T;
 }
 
-/** Returns a frozen copy of what the schema made of `input`, for use with {@link changedPaths}. */
-export function freezeSettings<T>(output: T, input: ConfigTree): DeepReadonly<T> {
+/** Returns a frozen copy of what the schema made of the merged `trees`, for use with {@link changedPaths}. */
+export function freezeSettings<T>(output: T, trees: readonly ConfigTree[]): DeepReadonly<T> {
+  if (hasOpaque(output)) recordInputs(output, mergeTrees(trees));
+  return copySettings(output, Object.freeze) as DeepReadonly<T>;
+}
+
+function recordInputs(output: unknown, input: ConfigTree): void {
   // A single text may have become a list of objects.
   const inputOf = (path: Path) => path.reduce<unknown>((value, name) => (isTree(value) ? value[name] : value), input);
   // Besides the input at its own path, an object may have been made from any input that the output lacks.
@@ -41,10 +52,17 @@ export function freezeSettings<T>(output: T, input: ConfigTree): DeepReadonly<T>
     valueAt(output, path) === undefined && isTree(valueAt(output, path.slice(0, -1)));
   const moved = findPaths(input, isMoved).map((path) => valueAt(input, path));
   for (const path of opaquePaths(output)) inputs.set(valueAt(output, path) as object, [inputOf(path), moved]);
-  return copySettings(output, Object.freeze) as DeepReadonly<T>;
 }
 
-const opaquePaths = (value: unknown): readonly Path[] => (isOpaque(value) ? [[]] : findPaths(value, isOpaque));
+/** Most settings have no opaque object, and this search builds no paths. */
+const hasOpaque = (value: unknown): boolean =>
+  typeof value === "object" &&
+  (Array.isArray(value) || isTree(value) ? Object.values(value).some(hasOpaque) : isOpaque(value));
+
+function opaquePaths(value: unknown): readonly Path[] {
+  if (!hasOpaque(value)) return [];
+  return isOpaque(value) ? [[]] : findPaths(value, isOpaque);
+}
 
 /** Returns the paths at which settings, or parts of them, differ. Opaque objects also differ if their inputs do. */
 export function changedPaths(before: unknown, after: unknown): readonly Path[] {

@@ -22,6 +22,7 @@ import {
 } from "./config-sources.ts";
 import { type ConfigTree, differingPaths, type PathPatterns } from "./config-tree.ts";
 import { findSaved, loadLastGood, restoreState, type SavedSource, saveLastGood } from "./last-good.ts";
+import type { PassPacer } from "./pass-pacer.ts";
 
 /** One state for each source; `undefined` for a source that has not responded. */
 export type States = readonly (ConfigSourceState | undefined)[];
@@ -38,8 +39,9 @@ export interface Substitute {
 }
 
 interface Listener {
-  /** A live source has a newer state, which should be taken after `delayMs`. */
-  readonly onUpdate: (delayMs: number) => void;
+  /** A live source has a newer state, which should be taken after the delay of `pacer`. */
+  readonly onUpdate: () => void;
+  readonly pacer: PassPacer;
   /** A watch has failed, or its client was closed. */
   readonly onFailure: () => void;
   readonly warn: Warn;
@@ -58,7 +60,7 @@ export class SourceSet {
   /** By the index of the first source that each feed serves. */
   readonly #feeds = new Map<number, LiveFeed>();
   /** The newest update of each group of sources, until it is taken. */
-  readonly #pending = new Map<readonly Slot[], SourceUpdate>();
+  #pending = new Map<readonly Slot[], SourceUpdate>();
   /** The updates that were taken, until they are applied or rejected. */
   #taken: readonly SourceUpdate[] = [];
   /** Orders the reads of the static sources, so that a slow one cannot replace a later one. */
@@ -77,7 +79,7 @@ export class SourceSet {
 
   /** Live sources keep their substitutes until all have responded, because one may be meant to override another. */
   get newest(): States {
-    const isWaiting = this.#hasStarted && !this.haveAllResponded;
+    const isWaiting = !this.haveAllResponded && this.#hasStarted;
     return this.slots.map(({ source, state, inEffect }) => (isWaiting && source.kind === "live" ? inEffect : state));
   }
 
@@ -97,8 +99,13 @@ export class SourceSet {
 
   /** Set once the clients of all live sources were closed. */
   get closedError(): ClosedError | undefined {
-    const errors = this.slots.filter(({ source }) => source.kind === "live").map(({ lastError }) => lastError);
-    return errors.every((error) => error instanceof ClosedError) ? errors[0] : undefined;
+    let first: ClosedError | undefined;
+    for (const { source, lastError } of this.slots) {
+      if (source.kind !== "live") continue;
+      if (!(lastError instanceof ClosedError)) return undefined;
+      first ??= lastError;
+    }
+    return first;
   }
 
   get #hasStarted(): boolean {
@@ -141,9 +148,9 @@ export class SourceSet {
         const onUpdate = (update: SourceUpdate): void => {
           // The configuration is as stale as the oldest update that it has not handled.
           const { staleForMs } = this.#pending.get(slots) ?? update;
-          this.#pending.set(slots, { ...update, staleForMs });
+          this.#pending.set(slots, { read: update.read, staleForMs });
           for (const slot of slots) slot.lastError = undefined;
-          this.#listener.onUpdate(update.delayMs ?? 0);
+          this.#listener.onUpdate();
           resolve();
         };
         const onError = (cause: unknown): void => {
@@ -155,7 +162,8 @@ export class SourceSet {
         const onEnd = (): void => fail(new ClosedError("failed to watch the configuration: the client was closed"));
         // Until there is a configuration, `loadConfig` reports the failure.
         const warn: Warn = (message, cause) => this.#hasStarted && this.#listener.warn(message, cause);
-        this.#feeds.set(indexes[0]!, watch({ onUpdate, onError, onEnd, action, warn }));
+        const delayMs = (): number => this.#listener.pacer.delayMs;
+        this.#feeds.set(indexes[0]!, watch({ onUpdate, delayMs, onError, onEnd, action, warn }));
       });
     });
     return Promise.all(arrivals);
@@ -188,24 +196,31 @@ export class SourceSet {
 
   /** Makes the pending updates part of {@link newest}. Returns the source to attribute them to, if there were any. */
   async takeUpdates(): Promise<Slot | undefined> {
-    const updates = [...this.#pending];
-    this.#pending.clear();
-    this.#taken = updates.map(([, update]) => update);
+    const updates = this.#pending;
+    this.#pending = new Map();
+    this.#taken = [...updates.values()];
+    let first: Slot | undefined;
     let changed: Slot | undefined;
     for (const [slots, update] of updates) {
-      const states = await update
-        .read()
-        .catch((error) => slots.map(() => ({ ...silence, problems: [{ path: [], message: reasonOf(error) }] })));
-      for (const [index, slot] of slots.entries()) {
-        const [previous, state] = [slot.state, states[index]!];
+      let states: readonly ConfigSourceState[];
+      try {
+        states = await this.#listener.pacer.measure(update.read);
+      } catch (error) {
+        states = slots.map(() => ({ ...silence, problems: [{ path: [], message: reasonOf(error) }] }));
+      }
+      const hasRivals = updates.size > 1 || slots.length > 1;
+      slots.forEach((slot, index) => {
+        const previous = slot.state;
+        const state = states[index]!;
         if (previous === undefined) this.#warnIfOlder(slot, state);
         slot.state = state;
         const { tree, warning } = state;
         if (warning !== undefined && warning !== previous?.warning) this.#listener.warn(warning);
-        if (changed === undefined && differingPaths(previous?.tree, tree).length > 0) changed = slot;
-      }
+        first ??= slot;
+        if (hasRivals && changed === undefined && differingPaths(previous?.tree, tree).length > 0) changed = slot;
+      });
     }
-    return changed ?? updates[0]?.[0][0];
+    return changed ?? first;
   }
 
   /** The store's values are used nevertheless, because an instance without the file would load them too. */
@@ -303,7 +318,15 @@ export class SourceSet {
 
   /** Records which state of each source `current` was built from. */
   onApplied(states: States): void {
-    for (const [index, slot] of this.slots.entries()) slot.inEffect = states[index]!;
+    this.slots.forEach((slot, index) => {
+      slot.inEffect = states[index]!;
+    });
+  }
+
+  /** Whether {@link report} has a receiver. */
+  get isReportWanted(): boolean {
+    for (const feed of this.#feeds.values()) if (feed.onOutcome !== undefined) return this.haveAllResponded;
+    return false;
   }
 
   /** Tells the feeds what became of their newest states, whose values are `trees`. Resolves once they have handled that. */
@@ -311,7 +334,6 @@ export class SourceSet {
     outcome: Omit<SourceOutcome, "latest" | "applied" | "below" | "above">,
     trees: readonly ConfigTree[],
   ): Promise<void> {
-    if (!this.haveAllResponded) return;
     const handled = [...this.#feeds].map(([at, feed]) => {
       const { state, inEffect: applied } = this.slots[at]!;
       const [below, above] = [trees.slice(0, at), trees.slice(at + 1)];

@@ -11,8 +11,10 @@ import { type ConfigSourceState, type StaticConfigSource, treeOf } from "../../.
 import { isTree, PathPatterns, pathText, withValueAt } from "../../../recipes/config/config-tree.ts";
 import { ConfigValidator } from "../../../recipes/config/config-validator.ts";
 import { parseDocument } from "../../../recipes/config/config-value.ts";
+import { PassPacer } from "../../../recipes/config/pass-pacer.ts";
 import { ConfigError, type ConfigSource, envSource, loadConfig } from "../../../recipes/index.ts";
 import type { StandardSchema } from "../../../sdk/index.ts";
+import { systemClock } from "../../../sdk/internal/clock.ts";
 import { toVariables } from "../../../server/cli/config/environment.ts";
 import { fc } from "../../support/fast-check.ts";
 import { silent } from "../experimental/releases/releases-support.ts";
@@ -44,7 +46,7 @@ const document = async (text: string) => saved(await parseDocument(text));
 async function validate(schema: StandardSchema, ...pending: State[]) {
   const states = await Promise.all(pending);
   const slots = states.map((state) => ({ source: { kind: "static", name: "test", read: () => state } as const }));
-  return new ConfigValidator(schema, new PathPatterns([])).validate(slots, states);
+  return new PassPacer(systemClock).run(new ConfigValidator(schema, new PathPatterns([])).validate(slots, states));
 }
 
 async function load(schema: StandardSchema, ...states: State[]) {

@@ -285,13 +285,24 @@ for (let seed = 0; seed < seedCount; seed++) {
   });
 }
 
+/** Returns the number of keys. Work takes no virtual time, so the schema advances the client's clock itself. */
+function costlySchema({ clock }: Client, msPerKey: number) {
+  let spentMs = 0;
+  const nowMs = clock.nowMs.bind(clock);
+  Object.assign(clock, { nowMs: () => nowMs() + spentMs });
+  return z.record(z.string(), z.number()).transform((values) => {
+    spentMs += msPerKey * Object.keys(values).length;
+    return Object.keys(values).length;
+  });
+}
+
 for (const prefixes of [["p/"], ["p/", "q/"]]) {
   const sourcesOf = (client: Client) => prefixes.map((prefix) => clusterSource(client, { prefix, required: false }));
 
   simulate(`an import under ${prefixes.length} prefixes costs bounded work per second`, async ({ connect }) => {
     const client = await connect();
     let checked = 0;
-    const counted = z.record(z.string(), z.number()).transform((values) => Object.keys(values).length);
+    const counted = costlySchema(client, 0.2);
     const apply = (count: number): void => void (checked += count > 100 ? count : 0);
     await using config = await loadConfig({ schema: counted, sources: sourcesOf(client), apply });
     const startMs = client.clock.nowMs();
@@ -299,6 +310,22 @@ for (const prefixes of [["p/"], ["p/", "q/"]]) {
     await waitFor("all keys are applied", () => config.current === 500);
     const keysPerMs = checked / (client.clock.nowMs() - startMs);
     assert(keysPerMs < 2, `${keysPerMs} keys per millisecond of virtual time`);
+  });
+
+  simulate(`cheap passes under ${prefixes.length} prefixes cause no pause, even with a slow apply`, async (sim) => {
+    const client = await sim.connect();
+    for (let index = 0; index < 200; index++) await client.kv.put(`p/k${index}`, "1");
+    const schema = costlySchema(client, 0.005);
+    await using config = await loadConfig({ schema, sources: sourcesOf(client), apply: () => sleep(500) });
+    for (let count = 201; count <= 205; count++) {
+      await client.kv.put(`p/k${count}`, "1");
+      await sleep(600);
+      assert.equal(config.current, count);
+    }
+    await using quick = await loadConfig({ schema, sources: sourcesOf(client) });
+    await client.kv.put("p/last", "1");
+    await sleep(100);
+    assert.equal(quick.current, 206);
   });
 }
 
