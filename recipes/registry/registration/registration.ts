@@ -356,7 +356,6 @@ export class Registration
     const claim = { client: this.#client, name: this.service, address: this.address, isServed: false };
     this.#stopGuard = guardPorts(claim, calledPorts(this.address, this.metadata));
     warnOfName(this.service, this.#warn);
-    this.#addressMonitor = monitorAddress(this.#client.clock, this.service, this.address, this.#warn);
     this.#probe?.start();
     try {
       // With a health check, `#onHealth` publishes the key after the first success.
@@ -367,7 +366,10 @@ export class Registration
       // A lazy client knows its cluster only now.
       addOwnService(identityOf(this.#client, this.service), this.address);
       this.#isStarted = true;
-      if (this.#end === undefined) this.#client.work.registrations.add(this);
+      if (this.#end !== undefined) return;
+      this.#client.work.registrations.add(this);
+      // Listing the network interfaces is slow, so it does not delay the write.
+      this.#addressMonitor = monitorAddress(this.#client.clock, this.service, this.address, this.#warn);
     } catch (error) {
       // The first error is the cause. An unconfirmed removal is retried in the background.
       await this.close().catch(() => withOutcome("unknown")(error));
