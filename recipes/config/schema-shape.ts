@@ -7,31 +7,31 @@ import { branchesOf, childrenOf } from "./json-schema.ts";
 /** A set of names that can be searched regardless of case and punctuation. */
 export class Names extends Set<string> {
   /** Built by the first search, which only variables and misspelled names need. */
-  #byFolded: Map<string, readonly string[]> | undefined;
+  byFolded: Map<string, readonly string[]> | undefined;
 
   override add(name: string): this {
-    if (this.#byFolded !== undefined && !this.has(name)) this.#index(name);
+    if (this.byFolded !== undefined && !this.has(name)) this.#index(name);
     return super.add(name);
   }
 
   matching(name: string): readonly string[] | undefined {
-    if (this.#byFolded === undefined) {
-      this.#byFolded = new Map();
+    if (this.byFolded === undefined) {
+      this.byFolded = new Map();
       for (const each of this) this.#index(each);
     }
-    return this.#byFolded.get(fold(name));
+    return this.byFolded.get(fold(name));
   }
 
   /** The copy returns the same arrays from {@link matching}, until they change. */
   copy(): Names {
     const copy = new Names();
     for (const name of this) copy.add(name);
-    copy.#byFolded = this.#byFolded && new Map(this.#byFolded);
+    copy.byFolded = this.byFolded && new Map(this.byFolded);
     return copy;
   }
 
   #index(name: string): void {
-    this.#byFolded!.set(fold(name), [...(this.matching(name) ?? []), name]);
+    this.byFolded!.set(fold(name), [...(this.matching(name) ?? []), name]);
   }
 }
 

@@ -1,13 +1,19 @@
 // The client's view of a service's instances. Processes that share an address are merged into one endpoint.
+import type { KeyValue } from "../../../sdk/index.ts";
 import { splitAddress } from "../records/address.ts";
 import {
+  type EndpointRecord,
   identityOf,
   instancePrefix,
   type LocatedScope,
   type ServiceIdentity,
   serviceOf,
 } from "../records/endpoint-record.ts";
-import type { StoredInstance } from "./instance-list.ts";
+
+export type StoredInstance<M> = Pick<
+  KeyValue<EndpointRecord<M>>,
+  "key" | "value" | "createRevision" | "modRevision" | "leaseId"
+>;
 
 /** A destination of calls: one instance of a service, or several processes that share an address. */
 export interface ServiceEndpoint<M = unknown> {

@@ -1,7 +1,7 @@
 // Mirrors the stored instances of a service with a list and watch. Filtering and staleness policy belong to the
 // resolver.
 
-import type { Client, Codec, KeyValue, QuorateError, WatchBatch, WatchEvent } from "../../../sdk/index.ts";
+import type { Client, Codec, QuorateError, WatchBatch, WatchEvent } from "../../../sdk/index.ts";
 import type { Warn } from "../../../sdk/internal/warn.ts";
 import { type InvalidEvent, RangeMirror } from "../../../sdk/internal.ts";
 import { ListWatch, type ListWatchOptions } from "../../internal/list-watch.ts";
@@ -17,12 +17,7 @@ import {
 } from "../records/endpoint-record.ts";
 import { readGoZero } from "../records/go-zero.ts";
 import { toEntry } from "../records/registry-entry.ts";
-import { type ServiceEndpoint, toEndpoint } from "./endpoint.ts";
-
-export type StoredInstance<M> = Pick<
-  KeyValue<EndpointRecord<M>>,
-  "key" | "value" | "createRevision" | "modRevision" | "leaseId"
->;
+import { type ServiceEndpoint, type StoredInstance, toEndpoint } from "./endpoint.ts";
 
 /** A list loaded from the endpoint cache. */
 export interface CachedEndpoints<M> {

@@ -18,8 +18,7 @@ import {
   resultsOf,
   type StatusRecord,
 } from "../records/state-record.ts";
-import { addressesOf, type ServiceEndpoint, toEndpoint } from "./endpoint.ts";
-import type { StoredInstance } from "./instance-list.ts";
+import { addressesOf, type ServiceEndpoint, type StoredInstance, toEndpoint } from "./endpoint.ts";
 
 /** The current result of a health check. */
 export interface CheckState {

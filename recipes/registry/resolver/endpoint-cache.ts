@@ -12,8 +12,8 @@ import { readFileIfExists, replaceFile } from "../../../sdk/internal/atomic-file
 import { repeat, sleep, systemClock, type Timer } from "../../../sdk/internal/clock.ts";
 import type { Warn } from "../../../sdk/internal/warn.ts";
 import { reasonOf } from "../../errors.ts";
-import { addressesOf } from "../catalog/endpoint.ts";
-import type { CachedEndpoints, StoredInstance } from "../catalog/instance-list.ts";
+import { addressesOf, type StoredInstance } from "../catalog/endpoint.ts";
+import type { CachedEndpoints } from "../catalog/instance-list.ts";
 import { splitAddress } from "../records/address.ts";
 import { type EndpointRecord, parseEndpoint } from "../records/endpoint-record.ts";
 
