@@ -7,6 +7,7 @@ import { grpcStatus } from "../../../sdk/internal.ts";
 import type { ServiceEndpoint } from "../catalog/endpoint.ts";
 import { checkedService } from "../records/endpoint-record.ts";
 import { destinationOf, formatDestination } from "./destination.ts";
+import { EndpointGroups } from "./endpoint-groups.ts";
 import { BalancedCall, type CallContext } from "./grpc-call.ts";
 import { type MethodTraits, readMethods, unknownMethod } from "./grpc-methods.ts";
 import {
@@ -121,7 +122,8 @@ class BalancedChannel implements GrpcChannel {
   readonly #context: CallContext;
   /** The channels of the listed instances that have been called, by incarnation and address. */
   readonly #instances = new Map<string, InstanceChannel>();
-  #listed: ReadonlySet<string> = new Set();
+  /** The instances, in the same groups. */
+  #listed: EndpointGroups | undefined;
   readonly #watchers = new Set<() => void>();
   #state: number = connectivityState.idle;
 
@@ -139,9 +141,16 @@ class BalancedChannel implements GrpcChannel {
     const caller = new ServiceCaller(service, policy, (name, resolveOptions) => {
       const resolver = createResolver(name, resolveOptions);
       this.#setState(connectivityState.connecting);
-      resolver.on("change", ({ endpoints }) => this.#onList(endpoints));
+      this.#listed = new EndpointGroups(resolver, (endpoint) => this.#keyOf(endpoint));
+      let count = 0;
+      const onList = (): void =>
+        this.#setState(count > 0 ? connectivityState.ready : connectivityState.transientFailure);
+      resolver.on("change", ({ added, removed }) => {
+        count += added.length - removed.length;
+        onList();
+      });
       resolver.whenReady(
-        () => this.#onList(resolver.endpoints),
+        onList,
         () => this.#setState(connectivityState.idle),
       );
       return resolver;
@@ -202,7 +211,8 @@ class BalancedChannel implements GrpcChannel {
   /** Calls in flight finish, as with an ordinary channel. */
   close(): void {
     this.#setState(connectivityState.shutdown);
-    this.#onList([]);
+    for (const instance of this.#instances.values()) instance.retire();
+    this.#instances.clear();
     void this.#context.caller.close();
   }
 
@@ -225,28 +235,30 @@ class BalancedChannel implements GrpcChannel {
     return `${endpoint.incarnation} ${this.#addressOf(endpoint)}`;
   }
 
-  #onList(endpoints: readonly ServiceEndpoint[]): void {
-    this.#setState(endpoints.length > 0 ? connectivityState.ready : connectivityState.transientFailure);
-    this.#listed = new Set(this.#context.isClosed() ? [] : endpoints.map((endpoint) => this.#keyOf(endpoint)));
-    for (const [key, instance] of this.#instances) {
-      if (this.#listed.has(key)) continue;
-      this.#instances.delete(key);
-      instance.retire();
-    }
-  }
-
   #acquire(endpoint: ServiceEndpoint): InstanceChannel {
     const key = this.#keyOf(endpoint);
-    let instance = this.#instances.get(key);
-    if (instance === undefined) {
-      const address = this.#addressOf(endpoint);
-      const channel = this.#grpc.open(address.startsWith("unix:") ? address : `dns:${address}`);
-      instance = new InstanceChannel(address, channel, this.#grpc.createMetadata);
-    }
+    const known = this.#instances.get(key);
+    const instance = known ?? this.#open(endpoint);
     instance.acquire();
-    // A retry may use an instance that was removed, or a channel that was closed, after the pick.
-    if (this.#listed.has(key)) this.#instances.set(key, instance);
-    else instance.retire();
+    if (known === undefined) this.#keepWhileListed(key, instance);
     return instance;
+  }
+
+  #open(endpoint: ServiceEndpoint): InstanceChannel {
+    const address = this.#addressOf(endpoint);
+    const channel = this.#grpc.open(address.startsWith("unix:") ? address : `dns:${address}`);
+    return new InstanceChannel(address, channel, this.#grpc.createMetadata);
+  }
+
+  #keepWhileListed(key: string, instance: InstanceChannel): void {
+    const listed = this.#listed;
+    // A retry may use an instance that was removed, or a channel that was closed, after the pick.
+    if (this.#context.isClosed() || !listed?.has(key)) return instance.retire();
+    this.#instances.set(key, instance);
+    const stopWatching = listed.watch(key, () => {
+      if (listed.has(key)) return;
+      stopWatching();
+      if (this.#instances.delete(key)) instance.retire();
+    });
   }
 }

@@ -4,11 +4,20 @@ import type { AgentOptions } from "node:http";
 import type { Socket } from "node:net";
 import type { ServiceEndpoint } from "../catalog/endpoint.ts";
 import type { Resolver } from "../resolver/resolver.ts";
-import { listen } from "./deferred-socket.ts";
+import { onOutdated } from "./endpoint-groups.ts";
 
-interface IdleSocket {
-  readonly socket: Socket;
-  readonly remove: () => void;
+/** The connections that can replace each other. */
+interface Pool {
+  /** Oldest first. */
+  readonly idle: Socket[];
+  /** How many have been idle, and have not closed. */
+  size: number;
+}
+
+/** Lasts from a socket's first idle time until it closes, so that reusing it adds and removes no listener. */
+interface Membership {
+  readonly pool: Pool;
+  isIdle: boolean;
 }
 
 /** `name` is that of `agent.getName`, which keeps requests with different TLS settings apart. */
@@ -17,48 +26,60 @@ const keyOf = (name: string, { incarnation, revision }: ServiceEndpoint): string
 
 export class IdleSockets {
   readonly #options: AgentOptions;
-  /** Oldest first. No list is empty. */
-  readonly #lists = new Map<string, IdleSocket[]>();
+  readonly #pools = new Map<string, Pool>();
+  readonly #memberships = new WeakMap<Socket, Membership>();
 
   constructor(options: AgentOptions) {
     this.#options = options;
   }
 
   take(name: string, endpoint: ServiceEndpoint): Socket | undefined {
-    const idle = this.#lists.get(keyOf(name, endpoint))?.at(this.#options.scheduling === "fifo" ? 0 : -1);
-    idle?.remove();
-    return idle?.socket.ref();
+    const idle = this.#pools.get(keyOf(name, endpoint))?.idle;
+    const socket = this.#options.scheduling === "fifo" ? idle?.shift() : idle?.pop();
+    if (socket !== undefined) this.#memberships.get(socket)!.isIdle = false;
+    return socket?.ref();
   }
 
   /** Keeps `socket` until it is taken, times out or receives anything, or its instance is no longer listed. */
   add(name: string, endpoint: ServiceEndpoint, resolver: Resolver, socket: Socket): void {
-    const key = keyOf(name, endpoint);
-    const list = this.#lists.get(key) ?? [];
-    const remove = (): void => {
-      list.splice(list.indexOf(idle), 1);
-      if (list.length === 0) this.#lists.delete(key);
-      for (const stop of stops) stop();
-    };
-    const close = (): void => {
-      remove();
-      socket.destroy();
-    };
-    const check = () => resolver.isCurrent(endpoint) || close();
-    const stops = [
-      listen(socket.resume(), { data: close, end: close, error: close, timeout: close }),
-      listen(resolver, { change: check, close: check }),
-    ];
-    const idle = { socket, remove };
-    this.#lists.set(key, list);
-    list.push(idle);
-    if (!socket.readable || list.length > (this.#options.maxFreeSockets || 256)) close();
-    else check();
+    if (!socket.readable || !resolver.isCurrent(endpoint)) return void socket.destroy();
+    const membership = this.#memberships.get(socket) ?? this.#join(name, endpoint, resolver, socket);
+    const { idle } = membership.pool;
+    if (idle.length >= (this.#options.maxFreeSockets || 256)) return void socket.destroy();
+    membership.isIdle = true;
+    idle.push(socket.resume());
   }
 
   clear(): void {
-    for (const { socket, remove } of [...this.#lists.values()].flat()) {
-      remove();
-      socket.destroy();
+    for (const { idle } of this.#pools.values()) {
+      for (const socket of [...idle]) this.#closeIfIdle(socket);
     }
+  }
+
+  #join(name: string, endpoint: ServiceEndpoint, resolver: Resolver, socket: Socket): Membership {
+    const key = keyOf(name, endpoint);
+    const pool = this.#pools.get(key) ?? { idle: [], size: 0 };
+    const membership = { pool, isIdle: false };
+    pool.size += 1;
+    this.#pools.set(key, pool);
+    this.#memberships.set(socket, membership);
+    const closeIfIdle = (): void => this.#closeIfIdle(socket);
+    const stopWatching = onOutdated(resolver, endpoint, closeIfIdle);
+    for (const event of ["data", "end", "error", "timeout", "close"]) socket.on(event, closeIfIdle);
+    socket.once("close", () => {
+      stopWatching();
+      pool.size -= 1;
+      if (pool.size === 0) this.#pools.delete(key);
+    });
+    return membership;
+  }
+
+  #closeIfIdle(socket: Socket): void {
+    const membership = this.#memberships.get(socket)!;
+    if (!membership.isIdle) return;
+    const { idle } = membership.pool;
+    membership.isIdle = false;
+    idle.splice(idle.indexOf(socket), 1);
+    socket.destroy();
   }
 }

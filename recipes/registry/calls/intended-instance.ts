@@ -11,13 +11,21 @@ export const intentHeader = "quorate-instance";
 export const rejectionHeader = "quorate-rejected";
 export const rejectionReason = "another service now listens at this address";
 
+/** Saves encoding the intent for each call. An endpoint never changes, and is mostly called at one port. */
+const lastIntents = new WeakMap<Target, { readonly to: string; readonly intent: string }>();
+
 /** Returns the value of {@link intentHeader}, or `undefined` if the endpoint belongs to no process. */
-export function intentOf({ registrant, address }: Target, destination: Destination): string | undefined {
+export function intentOf(target: Target, destination: Destination): string | undefined {
+  const { registrant, address } = target;
   if (registrant === undefined) return undefined;
-  const { service, key, cluster, sinceMs, leaseId } = registrant;
   const to = formatDestination(destination);
+  const last = lastIntents.get(target);
+  if (last?.to === to) return last.intent;
+  const { service, key, cluster, sinceMs, leaseId } = registrant;
   const fields = { service, address, to, since: String(sinceMs), lease: String(leaseId), key };
-  return String(new URLSearchParams(cluster === undefined ? fields : { ...fields, cluster }));
+  const intent = String(new URLSearchParams(cluster === undefined ? fields : { ...fields, cluster }));
+  lastIntents.set(target, { to, intent });
+  return intent;
 }
 
 /** Asks for the rejection as a refused HTTP/2 stream, which a gRPC library retries by itself (gRFC A6). */
