@@ -17,7 +17,7 @@ import { RunMonitor, toRunTimeoutMs } from "../../internal/run-monitor.ts";
 import { WaitDeadline } from "../../internal/waiting.ts";
 import { BacklogMonitor, checkIntervalMs } from "./backlog-monitor.ts";
 import type { QueueContext } from "./context.ts";
-import { type QueueItem, whileSessionLives } from "./item.ts";
+import { type QueueItem, type Successor, type SuccessorSource, whileSessionLives } from "./item.ts";
 
 /** Handlers that may continue after their worker has moved on. Beyond this, a stuck handler keeps its worker. */
 const maxStuckHandlers = 100;
@@ -47,7 +47,9 @@ export interface ConsumerOptions {
 }
 
 export interface ItemSource<T> {
+  /** The call is pending as soon as it returns. */
   take(options: CallOptions): Promise<QueueItem<T>>;
+  readonly successor: SuccessorSource;
   /** Rejects pending takes with `ClosedError`. Resolves once the items claimed for them are released. */
   close(): Promise<void>;
 }
@@ -224,16 +226,19 @@ export class Consumer<T = string>
     // `take` retries outages itself, so any other error, such as a missing permission, lasts until an operator acts.
     const shouldRetry = (error: unknown): boolean =>
       !(error instanceof ClosedError || error instanceof SessionLostError);
+    let successor: Successor | undefined;
     while (!signal.aborted) {
       let item: QueueItem<T>;
       try {
-        item = await keepTrying(client, () => this.#source.take({ signal }), {
+        const taking = keepTrying(client, () => this.#source.take({ signal }), {
           action,
           warn,
           signal,
           shouldRetry,
           ref: true,
         });
+        successor?.deliver();
+        item = await taking;
       } catch (error) {
         // The consumer or the client was closed.
         if (signal.aborted || !(error instanceof SessionLostError)) return;
@@ -243,21 +248,29 @@ export class Consumer<T = string>
       }
       if (signal.aborted) return item.abandon();
       this.#items.add(item);
-      await this.#handle(item);
+      successor = await this.#handle(item);
       this.#items.delete(item);
     }
+    successor?.deliver();
   }
 
-  async #handle(item: QueueItem<T>): Promise<void> {
+  /** Returns the claim that was sent with the acknowledgement, if any. */
+  async #handle(item: QueueItem<T>): Promise<Successor | undefined> {
+    let successor: Successor | undefined;
     try {
       await this.#run(item);
       await item.awaitSettlement();
-      if (!item.isSettled && !this.#isInterrupted) await item.done(whileSessionLives);
+      if (item.isSettled || this.#isInterrupted) return undefined;
+      await item.acknowledge((session) => (successor = this.#source.successor(session)));
+      return successor;
     } catch (error) {
-      if (this.#isInterrupted) return;
+      // This worker is not free until the item is requeued.
+      successor?.deliver();
+      if (this.#isInterrupted) return undefined;
       const text = `failed to process item ${item.id} of queue ${this.name}: ${reasonOf(error)}`;
       emitFailure(this, this.#context.warn, text, error, item);
       await item.requeue(() => item.fail(error, whileSessionLives), this.#closing.signal);
+      return undefined;
     }
   }
 

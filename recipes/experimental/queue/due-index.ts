@@ -3,7 +3,7 @@
 // that can hold the next items.
 import type { Client, KeyInfo } from "../../../sdk/index.ts";
 import { retryRead, type WaitDeadline } from "../../internal/waiting.ts";
-import type { ItemRecord, QueueLayout } from "./layout.ts";
+import { dueImmediately, type ItemRecord, type QueueLayout } from "./layout.ts";
 
 /** An item whose value has not been read yet. */
 export interface Entry {
@@ -47,6 +47,11 @@ export class DueIndex {
     this.#client = client;
     this.#layout = layout;
     this.#recordOf = recordOf;
+  }
+
+  /** Whether a whole segment consists of items that are due immediately. */
+  get hasManyImmediate(): boolean {
+    return this.#segments.length > 0 && this.#segments[0]!.to < this.#layout.delayedStart(dueImmediately + 1);
   }
 
   /** Receives the puts of delayed items, or `undefined` if some were missed. */

@@ -1,25 +1,25 @@
 // Fetches items for pending `take` calls: watches the queue, claims the next items, and requeues items whose consumer
 // has crashed.
 
-import { type Client, ClosedError, compare, op, QuorateError } from "../../../sdk/index.ts";
+import { type Client, ClosedError, type Compare, op, QuorateError } from "../../../sdk/index.ts";
 import { createDeferred, onAbort } from "../../../sdk/internal/abort.ts";
 import { runDetached } from "../../../sdk/internal/async-context.ts";
 import type { Timer } from "../../../sdk/internal/clock.ts";
 import { readFittingPage } from "../../../sdk/internal.ts";
+import { reasonOf } from "../../errors.ts";
 import { BackgroundTask } from "../../internal/background.ts";
 import { RunMonitor } from "../../internal/run-monitor.ts";
-import { commitSettled } from "../../internal/settled-commit.ts";
 import { isFull, isRetryable, pendingWriteError, retry, WaitDeadline } from "../../internal/waiting.ts";
 import { follow } from "../../internal/watch-changes.ts";
-import { describeHolder, uniquePart } from "../../ownership/contenders.ts";
-import { retryInSession } from "../../ownership/session-retry.ts";
 import type { Session } from "../../session/session.ts";
 import { cleanUpSoon, countTakers } from "./cleanup.ts";
 import type { QueueContext } from "./context.ts";
-import { type Candidate, Finder } from "./finder.ts";
+import { type Candidate, Finder, type SearchResult } from "./finder.ts";
 import { requeueAbandoned, SuspectSlot } from "./isolation.ts";
-import { type Claim, QueueItem } from "./item.ts";
-import { type ItemRecord, type QueueLayout, recordText } from "./layout.ts";
+import { type Claim, QueueItem, type Successor } from "./item.ts";
+import type { ItemRecord, QueueLayout } from "./layout.ts";
+import { PendingClaim } from "./pending-claim.ts";
+import { type NextItem, ReadAhead } from "./read-ahead.ts";
 
 interface Taker {
   readonly deadline: WaitDeadline;
@@ -39,7 +39,7 @@ export interface FetcherOptions {
   readonly runTimeoutMs: number;
 }
 
-/** Maximum number of items claimed per read. */
+/** Maximum number of items that are read for pending takers at once. */
 const maxClaims = 16;
 /** How long the watches stay open after the last taker has left, unless an item is held. */
 const idleMs = 5000;
@@ -52,10 +52,15 @@ export class Fetcher {
   readonly #reportsSlowItems: boolean;
   readonly #runTimeoutMs: number | undefined;
   readonly #finder: Finder;
+  readonly #readAhead: ReadAhead;
   readonly #suspectSlot: SuspectSlot;
   readonly #takers = new Set<Taker>();
   /** Claims in flight, until their items are delivered or released. */
   readonly #claiming = new Set<Promise<unknown>>();
+  /** Resolves when the last claim in flight has had its turn. Items are delivered in the order of their claims. */
+  #lastTurn: Promise<unknown> = Promise.resolve();
+  /** The number of takers that successors will serve. */
+  #promised = 0;
   /** Set while takers are being served. */
   #serving: BackgroundTask | undefined;
   /** Stops the watches of {@link #serving}. */
@@ -74,6 +79,7 @@ export class Fetcher {
     this.#context = context;
     this.#client = context.client;
     this.#finder = new Finder(context.client);
+    this.#readAhead = new ReadAhead(context.client.clock);
     this.#suspectSlot = SuspectSlot.of(context.client);
   }
 
@@ -102,13 +108,37 @@ export class Fetcher {
       void runDetached(() => task.run(() => this.#step(task)));
     }
     this.#notify();
-    const listeners = [onAbort(deadline.signal, onExpiry), onAbort(deadline.cleanupSignal, leave)];
+    const listeners = [onAbort(deadline.over, onExpiry), onAbort(deadline.cleanupOver, leave)];
     try {
       return await promise;
     } finally {
       // The deadline outlives this call if the item cannot be decoded, and each listener would retain the item.
       for (const stopListening of listeners) stopListening();
     }
+  }
+
+  /** Starts the claim of an item that was read ahead, for a worker whose handler has returned. */
+  successor(session: Session): Successor | undefined {
+    // The items of a crashed consumer come first.
+    const item = this.#isSweepDue ? undefined : this.#readAhead.next();
+    if (item === undefined) return undefined;
+    if (this.#readAhead.isLow) this.#notify();
+    const pending = this.#prepare(item, item.ifNext, item.layout, session);
+    const { promise: acknowledged, resolve } = Promise.withResolvers<void>();
+    const onTurn = (claim: Claim | undefined): void => {
+      this.#promised -= 1;
+      if (claim === undefined) this.#notify();
+    };
+    this.#deliverInTurn(item, acknowledged.then(() => pending.complete()), onTurn).catch((error) => {
+      const text = `failed to claim item ${item.record.id} of queue ${this.#context.name}: ${reasonOf(error)}`;
+      // The worker reports a lost session with its own item.
+      if (session.lost === undefined) this.#context.warn(text, error);
+    });
+    const deliver = (): void => {
+      this.#promised += 1;
+      resolve();
+    };
+    return { commitWithin: (txn, signal) => pending.commitWithin(txn, signal), deliver };
   }
 
   /** Rejects all pending takers. Resolves once the items that were being claimed for them are released. */
@@ -130,6 +160,7 @@ export class Fetcher {
     this.#watches?.abort();
     this.#watches = undefined;
     this.#finder.forgetDelayed();
+    this.#readAhead.clear();
   }
 
   #reject(taker: Taker, error: unknown): void {
@@ -175,6 +206,7 @@ export class Fetcher {
     };
     const onDelayed = (changed: readonly string[] | undefined): void => {
       this.#finder.onDelayed(layout, changed);
+      this.#readAhead.onDelayed(layout, changed);
       this.#notify();
     };
     void follow(
@@ -195,10 +227,20 @@ export class Fetcher {
 
   // --- delivery ---
 
+  /** The number of takers for which no claim is in flight. */
+  get #demand(): number {
+    return Math.max(0, this.#takers.size - this.#promised);
+  }
+
+  get #hasWork(): boolean {
+    return this.#demand > 0 || this.#readAhead.isLow;
+  }
+
   async #step(task: BackgroundTask): Promise<void> {
     try {
-      await task.idle({ timeoutMs: this.#takers.size > 0 ? await this.#serve(task.signal) : Infinity });
+      await task.idle({ timeoutMs: this.#hasWork ? await this.#serve(task.signal) : Infinity });
     } catch (error) {
+      this.#readAhead.clear();
       if (task.signal.aborted || isRetryable(error)) throw error;
       for (const taker of this.#takers) this.#reject(taker, error);
     }
@@ -208,7 +250,7 @@ export class Fetcher {
   async #serve(serving: AbortSignal): Promise<number> {
     const { name, sessions } = this.#context;
     using deadline = new WaitDeadline(this.#client, `queue ${name}`, { signal: serving });
-    while (this.#takers.size > 0) {
+    while (this.#hasWork) {
       // A lost session is replaced here; the takers do not need to know.
       const session = await sessions.get(deadline.signal, deadline.onError);
       const present = [...this.#takers];
@@ -243,12 +285,40 @@ export class Fetcher {
     deadline.signal.throwIfAborted();
     this.#watch(layout);
     if (this.#isSweepDue) await this.#sweep(layout, deadline);
-    const count = Math.min(maxClaims, this.#takers.size);
-    if (count === 0) return undefined;
+    const known = this.#takeReadAhead();
+    if (known.length > 0) await this.#claimAll(known, layout, session);
+    else if (this.#readAhead.isLow) await this.#readAhead.refill(layout, (count) => this.#find(layout, count, 1, deadline));
+    // A search would return the items that are being claimed.
+    else if (this.#claiming.size > 0) await Promise.allSettled(this.#claiming);
+    else if (this.#demand > 0) return this.#claimFromSearch(layout, session, deadline);
+    return undefined;
+  }
+
+  #takeReadAhead(): readonly NextItem[] {
+    const items: NextItem[] = [];
+    while (items.length < this.#demand) {
+      const item = this.#readAhead.next();
+      if (item === undefined) break;
+      items.push(item);
+    }
+    return items;
+  }
+
+  async #find(layout: QueueLayout, limit: number, dueLimit: number, deadline: WaitDeadline): Promise<SearchResult> {
     const includeSuspects = this.#suspectSlot.isFree(this.#notify);
-    const find = (limit: number) => this.#finder.find({ layout, count: limit, includeSuspects, deadline });
-    const { candidates, sleepMs } = (await readFittingPage(count, find)).page;
+    const find = (count: number) =>
+      this.#finder.find({ layout, count, dueCount: Math.min(count, dueLimit), includeSuspects, deadline });
+    const { page } = await readFittingPage(limit, find);
     deadline.signal.throwIfAborted();
+    return page;
+  }
+
+  /** Returns like {@link #fetch}. */
+  async #claimFromSearch(layout: QueueLayout, session: Session, deadline: WaitDeadline): Promise<number | undefined> {
+    const count = Math.min(maxClaims, this.#demand);
+    const result = await this.#find(layout, count, count, deadline);
+    const { candidates, sleepMs } = result;
+    this.#readAhead.onSearch(result);
     if (candidates.length === 0) return sleepMs;
     // The takers that left during the read were told that nothing was written.
     if (this.#takers.size === 0) return undefined;
@@ -256,9 +326,7 @@ export class Fetcher {
     const isSlotFree = this.#suspectSlot.isFree(this.#notify);
     const suspect = isSlotFree ? candidates.find(({ record }) => record.isSuspect) : undefined;
     const selected = candidates.filter((candidate) => candidate === suspect || !candidate.record.isSuspect);
-    const claiming = this.#claimAll(selected, layout, session);
-    this.#claiming.add(claiming);
-    await claiming.finally(() => this.#claiming.delete(claiming));
+    await this.#claimAll(selected, layout, session);
     return undefined;
   }
 
@@ -290,11 +358,13 @@ export class Fetcher {
     }
   }
 
-  async #claimAll(candidates: readonly Candidate[], layout: QueueLayout, session: Session): Promise<void> {
-    const results = await Promise.allSettled(candidates.map((candidate) => this.#claim(candidate, layout, session)));
+  async #claimAll(candidates: readonly (Candidate | NextItem)[], layout: QueueLayout, session: Session): Promise<void> {
+    const deliveries = candidates.map((candidate) => {
+      const ifNext = "ifNext" in candidate ? candidate.ifNext : [];
+      return this.#deliverInTurn(candidate, this.#prepare(candidate, ifNext, layout, session).complete());
+    });
     // Deliver the successful claims before handling any errors.
-    const claims = results.flatMap((result) => (result.status === "fulfilled" && result.value ? [result.value] : []));
-    await Promise.all(claims.map((claim) => this.#deliver(claim)));
+    const results = await Promise.allSettled(deliveries);
     if (session.lost !== undefined) return;
     for (const [index, result] of results.entries()) {
       if (result.status === "rejected") this.#skip(candidates[index]!, result.reason);
@@ -309,41 +379,32 @@ export class Fetcher {
     this.#context.warn(text, error);
   }
 
-  /**
-   * Claims an item. Returns `undefined` if another consumer claimed it first. Waits for the outcome as long as the
-   * session lives, even if the queue is closed, so that no claimed item goes unnoticed.
-   */
-  async #claim({ kv, record }: Candidate, layout: QueueLayout, session: Session): Promise<Claim | undefined> {
-    const text = recordText(record);
-    // Identifies the consumer, and identifies our own claim after a lost response.
-    const mark = describeHolder(session.client, uniquePart(session.client, session.id), {
-      runTimeoutMs: this.#runTimeoutMs,
+  #prepare(candidate: Candidate, ifNext: readonly Compare[], layout: QueueLayout, session: Session): PendingClaim {
+    const end = this.#hold(candidate.record, session);
+    const options = { layout, session, hasMarker: this.#hasMarker, runTimeoutMs: this.#runTimeoutMs, end };
+    return new PendingClaim(this.#context, candidate, ifNext, options);
+  }
+
+  /** Delivers the item after those that were claimed before it. Rejects if its claim does. */
+  async #deliverInTurn(
+    candidate: Candidate,
+    claiming: Promise<Claim | undefined>,
+    onTurn?: (claim: Claim | undefined) => void,
+  ): Promise<void> {
+    const onEnd = (claim: Claim | undefined): Claim | undefined => {
+      this.#readAhead.onClaimEnd(candidate, claim !== undefined);
+      return claim;
+    };
+    const ended = claiming.then(onEnd, () => onEnd(undefined));
+    const turn = this.#lastTurn.then(() => ended);
+    const delivering = turn.then((claim) => {
+      onTurn?.(claim);
+      return claim && this.#deliver(claim);
     });
-    const claiming = this.#client
-      .txn()
-      .if(
-        compare(kv.key).modRevision("==", kv.modRevision),
-        ...(this.#hasMarker ? [compare(layout.marker).exists()] : []),
-      )
-      .then(
-        op.delete(kv.key),
-        ...layout.store(layout.claimed + text, record, kv.value),
-        op.put(layout.claims + text, mark, { leaseId: session.id }),
-      )
-      .else(op.get(layout.claims + text), op.keys(layout.marker));
-    const deadline = new WaitDeadline(this.#client, `queue ${this.#context.name}`, { signal: session.signal });
-    const end = this.#hold(record, session);
-    let token: bigint | undefined;
-    try {
-      const result = await retryInSession(session, deadline, (signal) => commitSettled(claiming, signal));
-      if (result.succeeded) token = result.revision;
-      else if (result.responses[0]?.value === mark) token = result.responses[0].createRevision;
-      else if (result.responses[1].length === 0) this.#context.layout.invalidate();
-      return token === undefined ? undefined : { record, value: kv.value, layout, session, token, end };
-    } finally {
-      deadline.dispose();
-      if (token === undefined) end();
-    }
+    this.#lastTurn = turn.then(() => undefined);
+    this.#claiming.add(delivering);
+    await delivering.finally(() => this.#claiming.delete(delivering));
+    await claiming;
   }
 
   /** Counts an item as held until the returned function is called or the session is lost. */
@@ -352,16 +413,17 @@ export class Fetcher {
     this.#held += 1;
     if (isSuspect) this.#suspectSlot.take();
     let isHeld = true;
+    let stopListening: (() => void) | undefined;
     const end = (): void => {
       if (!isHeld) return;
       isHeld = false;
       monitor?.[Symbol.dispose]();
-      session.signal.removeEventListener("abort", end);
+      stopListening?.();
       this.#held -= 1;
       cleanUpSoon(this.#context);
       if (isSuspect) this.#suspectSlot.release();
     };
-    session.signal.addEventListener("abort", end);
+    stopListening = onAbort(session.ended, end);
     return end;
   }
 

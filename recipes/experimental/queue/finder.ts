@@ -12,6 +12,20 @@ export interface Candidate extends Omit<Entry, "key"> {
 
 export interface Search extends DueSearch {
   readonly layout: QueueLayout;
+  /** Maximum number of due items. If it is below `count`, only the candidates up to the last of them are in order. */
+  readonly dueCount: number;
+}
+
+/** What reading ahead needs to know. */
+export interface Backlog {
+  /** The candidates that precede every due item. */
+  readonly ready: readonly Candidate[];
+  /** Whether all candidates are ready items, and more follow. */
+  readonly hasMore: boolean;
+  /** The search has seen every write up to this revision. */
+  readonly revision: bigint;
+  /** When the next delayed item becomes due, in Unix milliseconds. */
+  readonly nextDueMs: number;
 }
 
 export interface SearchResult {
@@ -19,7 +33,12 @@ export interface SearchResult {
   readonly candidates: readonly Candidate[];
   /** Milliseconds after which to search again, even if no key changes. */
   readonly sleepMs: number;
+  /** `undefined` if the search cannot tell which ready items stay next, or if checking that would be costly. */
+  readonly backlog: Backlog | undefined;
 }
+
+/** Identifies one write of a key. */
+export const versionOf = ({ key, modRevision }: KeyInfo): string => `${key}@${modRevision}`;
 
 /** The number of ready items that are read at once, which form the window. */
 const pageSize = 500;
@@ -31,7 +50,7 @@ export class Finder {
   /** The end of the window, while there is a backlog of ready items. */
   #windowEnd: string | undefined;
   #dueIndex: DueIndex | undefined;
-  /** Items to ignore, as `key@modRevision`. */
+  /** Items to ignore, by {@link versionOf}. */
   readonly #skipped = new Set<string>();
 
   constructor(client: Client) {
@@ -39,8 +58,8 @@ export class Finder {
   }
 
   /** Ignores this version of an item from now on. */
-  skip({ key, modRevision }: KeyInfo): void {
-    this.#skipped.add(`${key}@${modRevision}`);
+  skip(info: KeyInfo): void {
+    this.#skipped.add(versionOf(info));
   }
 
   /** Receives the events of the watch on the delayed items of `layout`. */
@@ -59,7 +78,7 @@ export class Finder {
     const horizonMs = startMs + maxSleepMs;
     const dueIndex = this.#dueIndexOf(layout);
     const tail = dueIndex.begin(horizonMs);
-    const { responses } = await readTxn(this.#client, deadline, [
+    const { responses, revision } = await readTxn(this.#client, deadline, [
       op.list({ from: layout.ready.from, to: this.#windowEnd ?? layout.ready.to }, { limit: count, codec: bytesCodec }),
       op.keys(tail, { limit: segmentSize }),
     ]);
@@ -75,16 +94,23 @@ export class Finder {
     if (last !== undefined && head.count > 2 * pageSize) {
       this.#windowEnd = layout.readyStart(last.record.priority, layout.numberOf(last.kv.key) + BigInt(pageSize));
     }
-    const due = await dueIndex.find({ keys, to: tail.to, startMs }, search);
+    const due = await dueIndex.find({ keys, to: tail.to, startMs }, { ...search, count: search.dueCount });
 
     if (ready.length < count && head.more) {
       ready.push(...(await this.#readyAfter(head.items.at(-1)!.key, count - ready.length, search)));
     }
-    const candidates = merge(await this.#withValues(due.entries, deadline), ready, layout).slice(0, count);
+    const dueItems = await this.#withValues(due.entries, deadline);
+    const candidates = merge(dueItems, ready, layout).slice(0, count);
     const nextMs = Math.min(horizonMs, due.nextMs);
     // If other consumers took all the due items that were read, more may follow, and no event would announce them.
     if (candidates.length === 0 && due.entries.length > 0) return this.find(search);
-    return { candidates, sleepMs: Math.max(0, nextMs - this.#client.clock.wallMs()) + 1 };
+    const sleepMs = Math.max(0, nextMs - this.#client.clock.wallMs()) + 1;
+    const hasSeenDue = search.includeSuspects && dueItems.length === due.entries.length;
+    if (!hasSeenDue || dueIndex.hasManyImmediate) return { candidates, sleepMs, backlog: undefined };
+    const firstDue = candidates.indexOf(dueItems[0]!);
+    const hasMore = firstDue === -1 && (head.more || this.#windowEnd !== undefined);
+    const leading = firstDue === -1 ? candidates : candidates.slice(0, firstDue);
+    return { candidates, sleepMs, backlog: { ready: leading, hasMore, revision, nextDueMs: nextMs } };
   }
 
   #toCandidates(items: readonly KeyValue<Uint8Array>[], layout: QueueLayout): Candidate[] {
@@ -107,7 +133,7 @@ export class Finder {
   }
 
   #recordOf(info: KeyInfo, layout: QueueLayout): ItemRecord | undefined {
-    return this.#skipped.has(`${info.key}@${info.modRevision}`) ? undefined : layout.recordOf(info);
+    return this.#skipped.has(versionOf(info)) ? undefined : layout.recordOf(info);
   }
 
   /** Scans for ready items after `key`, skipping unrelated keys. */

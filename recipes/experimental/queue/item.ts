@@ -12,12 +12,12 @@ import {
   QuorateError,
   type Txn,
 } from "../../../sdk/index.ts";
-import { onAbort } from "../../../sdk/internal/abort.ts";
+import { type CancelSignal, onAbort } from "../../../sdk/internal/abort.ts";
 import { checkCallOptions } from "../../../sdk/internal/options.ts";
 import { createDeadlineSignal, type DeadlineSignal, formatLeaseId, toMs } from "../../../sdk/internal.ts";
 import { OwnershipLostError, reasonOf } from "../../errors.ts";
 import { keepTrying } from "../../internal/background.ts";
-import { anySignal, retry, type WaitDeadline, waitForCluster } from "../../internal/waiting.ts";
+import { anySignal, isRetryable, retryWithLimit, type WaitDeadline, waitForCluster } from "../../internal/waiting.ts";
 import { lenientText } from "../../ownership/contenders.ts";
 import { rejectElseWrites } from "../../ownership/guarded-commit.ts";
 import type { Session } from "../../session/session.ts";
@@ -34,6 +34,20 @@ export interface Claim {
   /** Reports that the item is no longer held. Idempotent. */
   readonly end: () => void;
 }
+
+/** A claim of the next item that is sent within an acknowledgement, so that the two take one write. */
+export interface Successor {
+  /** Commits `txn` once, together with the claim. Returns whether the conditions of `txn` held. */
+  commitWithin(txn: Txn<readonly Op<unknown>[], readonly Op<unknown>[]>, signal: CancelSignal): Promise<boolean>;
+  /**
+   * Passes the next item to a pending take, or releases it if there is none. Call it once, when the acknowledgement has
+   * ended in any way. Later items wait for this one.
+   */
+  deliver(): void;
+}
+
+/** Starts a claim under `session`, if the next item is known. */
+export type SuccessorSource = (session: Session) => Successor | undefined;
 
 type Settlement = "done" | "fail" | "release";
 
@@ -83,6 +97,8 @@ export class QueueItem<T = string> implements AsyncDisposable {
   /** The settlements that were sent without a response. */
   readonly #unconfirmed = new Set<Settlement>();
   #endHold: (() => void) | undefined;
+  /** Set from {@link acknowledge} until its first request. */
+  #successorSource: SuccessorSource | undefined;
 
   /** @internal */
   constructor(context: QueueContext, claim: Claim, value: T) {
@@ -224,6 +240,16 @@ export class QueueItem<T = string> implements AsyncDisposable {
       stopListening();
       end();
     };
+  }
+
+  /** @internal Like {@link done} without a time limit. The first request also carries the claim of a successor. */
+  async acknowledge(successorSource: SuccessorSource): Promise<void> {
+    this.#successorSource = successorSource;
+    try {
+      await this.done(whileSessionLives);
+    } finally {
+      this.#successorSource = undefined;
+    }
   }
 
   /** @internal Returns a transaction condition that holds only while this delivery's claim exists. */
@@ -378,15 +404,19 @@ export class QueueItem<T = string> implements AsyncDisposable {
     const { session, record, layout } = this.#claim;
     const claimed = layout.claimed + recordText(record);
     const settling = txn.if(this.ifOwner()).then(op.delete(this.#claimKey), op.delete(claimed));
-    const attempt = async (signal: AbortSignal): Promise<"settled" | "held" | "gone"> => {
+    using limit = anySignal(session.ended, deadline.over);
+    const attempt = async (): Promise<"settled" | "held" | "gone"> => {
       session.throwIfLost();
-      if ((await settling.commit({ signal })).succeeded) return "settled";
-      const [claim] = await this.#context.client.kv.keys(this.#claimKey, { signal });
+      const successor = this.#successorSource?.(session);
+      this.#successorSource = undefined;
+      if (successor !== undefined && (await successor.commitWithin(settling, limit).catch(onJointFailure))) return "settled";
+      if ((await settling.commit({ signal: limit })).succeeded) return "settled";
+      const [claim] = await this.#context.client.kv.keys(this.#claimKey, { signal: limit.signal });
       if (claim?.createRevision === this.token) return "held";
       // The claim also disappears with its lease, which the session may not have noticed yet.
       if (
         this.#unconfirmed.size > 0 &&
-        (await this.#context.client.lease.timeToLive(session.id, { signal })) === undefined
+        (await this.#context.client.lease.timeToLive(session.id, { signal: limit.signal })) === undefined
       ) {
         session.markNotFound(`lease ${formatLeaseId(session.id)} not found`, undefined);
         session.throwIfLost();
@@ -400,8 +430,13 @@ export class QueueItem<T = string> implements AsyncDisposable {
       const text = `failed to confirm ${kind}() of ${this.#subject}: ${session.lost.message}; the item is redelivered unless the write was applied`;
       throw new IndeterminateError(text, { cause: session.lost });
     };
-    const limit = anySignal(session.signal, deadline.signal);
-    const outcome = await retry(deadline, attempt, { limit: limit.signal, onFailure }).finally(limit.stop);
+    // The claim may be at fault, as in a full store. Each half is sent again alone, and then reports its own error.
+    const onJointFailure = (error: unknown): false => {
+      if (isRetryable(error)) throw error;
+      onFailure(error);
+      return false;
+    };
+    const outcome = await retryWithLimit(deadline, limit, attempt, onFailure);
     if (outcome === "held") {
       throw new QuorateError("CONFLICT", `failed to acknowledge ${this.#subject}: a transaction condition failed`);
     }

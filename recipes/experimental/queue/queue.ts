@@ -298,7 +298,11 @@ export class Queue<T = string> {
       }
     };
     const subject = `an item in queue ${this.name}`;
-    return { take: (options) => waitForOthers(context.client, subject, options, next), close: () => fetcher.close() };
+    return {
+      take: (options) => waitForOthers(context.client, subject, options, next),
+      successor: (session) => fetcher.successor(session),
+      close: () => fetcher.close(),
+    };
   }
 
   #encode(value: T): Uint8Array {
