@@ -286,7 +286,7 @@ export class Consumer<T = string>
       abort: (error) => item.timeOut(error),
       warn: this.#context.warn,
     });
-    const stopListening = onAbort(item.signal, () => monitor.onAborted());
+    const stopListening = item.onAbort(() => monitor.onAborted());
     const running = this.#context.client.work
       .within(subject, () => this.#body(item))
       .finally(() => {

@@ -17,6 +17,7 @@ import type { QueueContext } from "./context.ts";
 import { type Candidate, Finder, type SearchResult } from "./finder.ts";
 import { requeueAbandoned, SuspectSlot } from "./isolation.ts";
 import { type Claim, QueueItem, type Successor } from "./item.ts";
+import { JointCommits } from "./joint-commits.ts";
 import type { ItemRecord, QueueLayout } from "./layout.ts";
 import { PendingClaim } from "./pending-claim.ts";
 import { type NextItem, ReadAhead } from "./read-ahead.ts";
@@ -53,6 +54,7 @@ export class Fetcher {
   readonly #runTimeoutMs: number | undefined;
   readonly #finder: Finder;
   readonly #readAhead: ReadAhead;
+  readonly #jointCommits: JointCommits;
   readonly #suspectSlot: SuspectSlot;
   readonly #takers = new Set<Taker>();
   /** Claims in flight, until their items are delivered or released. */
@@ -80,6 +82,7 @@ export class Fetcher {
     this.#client = context.client;
     this.#finder = new Finder(context.client);
     this.#readAhead = new ReadAhead(context.client.clock);
+    this.#jointCommits = new JointCommits(context.client);
     this.#suspectSlot = SuspectSlot.of(context.client);
   }
 
@@ -138,7 +141,7 @@ export class Fetcher {
       this.#promised += 1;
       resolve();
     };
-    return { commitWithin: (txn, signal) => pending.commitWithin(txn, signal), deliver };
+    return { commitWith: (txn) => this.#jointCommits.commit(session, txn, pending), deliver };
   }
 
   /** Rejects all pending takers. Resolves once the items that were being claimed for them are released. */

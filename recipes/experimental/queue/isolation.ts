@@ -5,7 +5,7 @@
 // crash. A client holds one suspect at a time, across all queues, which separates the culprit from the items that it took
 // down. Other items keep running beside a suspect: if it crashes them too, they become suspects and run apart from it.
 
-import { bytesCodec, type Client, compare, op } from "../../../sdk/index.ts";
+import { bytesCodec, type Client, compare, op, QuorateError } from "../../../sdk/index.ts";
 import { sharedState } from "../../../sdk/internal/copies.ts";
 import type { QueueContext } from "./context.ts";
 import { dueImmediately, type QueueLayout } from "./layout.ts";
@@ -21,6 +21,9 @@ const suspectAfterFailures = 2;
  * number is limited, because in a busy queue the culprit is never alone.
  */
 const maxExtraDeliveries = 3;
+
+/** How far from the head of the queue an item can be when it is claimed, because earlier claims are still in flight. */
+const maxHeadKeys = 1000;
 
 /** The right to hold a suspect. */
 export class SuspectSlot {
@@ -48,7 +51,7 @@ export class SuspectSlot {
   }
 }
 
-/** Returns the claimed items whose claim has expired, without their values, in the order in which they were claimed. */
+/** Returns the claimed items whose claim has expired, without their values, by the revision of that claim. */
 export async function readAbandoned(client: Client, layout: QueueLayout, signal: AbortSignal | undefined) {
   const { claimed, claims } = layout;
   const read = client
@@ -64,13 +67,36 @@ export async function readAbandoned(client: Client, layout: QueueLayout, signal:
   });
 }
 
+type Abandoned = Awaited<ReturnType<typeof readAbandoned>>;
+
+/**
+ * Items that one transaction has claimed have the same revision. Their order is that of the ready items just before it,
+ * and is lost once that revision is compacted.
+ */
+async function inDeliveryOrder(client: Client, layout: QueueLayout, items: Abandoned, signal: AbortSignal) {
+  const ordered: Abandoned = [];
+  for (const [revision, tied] of Map.groupBy(items, ({ createRevision }) => createRevision)) {
+    if (tied.length > 1) {
+      const options = { revision: revision - 1n, limit: maxHeadKeys, signal };
+      const head = await client.kv.keys(layout.ready, options).catch((error) => {
+        if (error instanceof QuorateError && error.code === "COMPACTED") return [];
+        throw error;
+      });
+      const ids = head.map((info) => layout.recordOf(info)?.id);
+      tied.sort((a, b) => ids.indexOf(a.record.id) - ids.indexOf(b.record.id));
+    }
+    ordered.push(...tied);
+  }
+  return ordered;
+}
+
 /** Requeues the claimed items whose claim has expired, or dead-letters them. Idempotent. */
 export async function requeueAbandoned(
   { client, maxAttempts }: QueueContext,
   layout: QueueLayout,
   signal: AbortSignal,
 ): Promise<void> {
-  const abandoned = await readAbandoned(client, layout, signal);
+  const abandoned = await inDeliveryOrder(client, layout, await readAbandoned(client, layout, signal), signal);
   const maxFailures = abandoned.length === 1 ? maxAttempts : maxAttempts + maxExtraDeliveries;
   // Suspects are moved first. Otherwise a concurrent sweep could find one without the items that crashed with it.
   abandoned.sort((a, b) => Number(b.record.isSuspect) - Number(a.record.isSuspect));

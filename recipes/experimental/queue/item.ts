@@ -12,7 +12,7 @@ import {
   QuorateError,
   type Txn,
 } from "../../../sdk/index.ts";
-import { type CancelSignal, onAbort } from "../../../sdk/internal/abort.ts";
+import { Canceler, onAbort } from "../../../sdk/internal/abort.ts";
 import { checkCallOptions } from "../../../sdk/internal/options.ts";
 import { createDeadlineSignal, type DeadlineSignal, formatLeaseId, toMs } from "../../../sdk/internal.ts";
 import { OwnershipLostError, reasonOf } from "../../errors.ts";
@@ -37,8 +37,8 @@ export interface Claim {
 
 /** A claim of the next item that is sent within an acknowledgement, so that the two take one write. */
 export interface Successor {
-  /** Commits `txn` once, together with the claim. Returns whether the conditions of `txn` held. */
-  commitWithin(txn: Txn<readonly Op<unknown>[], readonly Op<unknown>[]>, signal: CancelSignal): Promise<boolean>;
+  /** Sends `txn` once, together with the claim. Returns whether it was applied. */
+  commitWith(txn: Txn<readonly Op<unknown>[], readonly Op<unknown>[]>): Promise<boolean>;
   /**
    * Passes the next item to a pending take, or releases it if there is none. Call it once, when the acknowledgement has
    * ended in any way. Later items wait for this one.
@@ -89,6 +89,7 @@ export class QueueItem<T = string> implements AsyncDisposable {
   readonly #context: QueueContext;
   readonly #claim: Claim;
   #signal: DeadlineSignal | undefined;
+  readonly #interruption = new Canceler();
   #isSettled = false;
   /** Set once the consumer's `runTimeout` has elapsed. */
   #timeoutError: Error | undefined;
@@ -320,7 +321,17 @@ export class QueueItem<T = string> implements AsyncDisposable {
 
   /** @internal Aborts {@link signal}. */
   abort(reason: Error): void {
-    this.#deadlineSignal.abort(reason);
+    this.#interruption.abort(reason);
+    this.#signal?.abort(reason);
+  }
+
+  /**
+   * @internal Calls `callback` when {@link signal} aborts or would, without creating it. Returns a function that removes it.
+   */
+  onAbort(callback: () => void): () => void {
+    const aborted = anySignal(this.#interruption, this.#claim.session.ended);
+    onAbort(aborted, callback);
+    return aborted.stop;
   }
 
   /** Created on first use, because most handlers do not need it. */
@@ -328,6 +339,7 @@ export class QueueItem<T = string> implements AsyncDisposable {
     if (this.#signal !== undefined) return this.#signal;
     const { signal } = this.#claim.session;
     this.#signal = createDeadlineSignal(this.#checkSession);
+    if (this.#interruption.aborted) this.#signal.abort(this.#interruption.reason as Error);
     if (!this.#isSettled || this.#settling !== undefined) signal.addEventListener("abort", this.#checkSession);
     return this.#signal;
   }
@@ -378,7 +390,7 @@ export class QueueItem<T = string> implements AsyncDisposable {
       this.#settling = undefined;
       this.#isSettled = isSettled;
       if (!isSettled) return;
-      session.signal.removeEventListener("abort", this.#checkSession);
+      if (this.#signal !== undefined) session.signal.removeEventListener("abort", this.#checkSession);
       end();
       this.#endHold?.();
     };
@@ -409,7 +421,7 @@ export class QueueItem<T = string> implements AsyncDisposable {
       session.throwIfLost();
       const successor = this.#successorSource?.(session);
       this.#successorSource = undefined;
-      if (successor !== undefined && (await successor.commitWithin(settling, limit).catch(onJointFailure))) return "settled";
+      if (successor !== undefined && (await successor.commitWith(settling).catch(onJointFailure))) return "settled";
       if ((await settling.commit({ signal: limit })).succeeded) return "settled";
       const [claim] = await this.#context.client.kv.keys(this.#claimKey, { signal: limit.signal });
       if (claim?.createRevision === this.token) return "held";

@@ -15,7 +15,7 @@
 // nested queue names.
 
 import { createHash } from "node:crypto";
-import { bytesCodec, type KeyInfo, type KeyValue, type Op, op } from "../../../sdk/index.ts";
+import { bytesCodec, type Compare, compare, type KeyInfo, type KeyValue, type Op, op } from "../../../sdk/index.ts";
 import type { Clock } from "../../../sdk/internal/clock.ts";
 import { sharedState } from "../../../sdk/internal/copies.ts";
 import { type Random, randomUuid } from "../../../sdk/internal/random.ts";
@@ -80,6 +80,8 @@ export class QueueLayout {
   readonly ready: { readonly from: string; readonly to: string };
   readonly state: string;
   readonly marker: string;
+  /** Holds while {@link marker} exists. */
+  readonly ifMarked: Compare;
   readonly delayed: string;
   readonly claimed: string;
   readonly claims: string;
@@ -101,6 +103,7 @@ export class QueueLayout {
     this.ready = { from: `${name}/0`, to: `${name}/:` };
     this.state = kind === "go" ? `__${name}//` : `${name}//`;
     this.marker = `${this.state}queue`;
+    this.ifMarked = compare(this.marker).exists();
     this.delayed = `${this.state}delayed/`;
     this.work = `${this.state}claim`;
     this.claimed = `${this.work}ed/`;

@@ -1,8 +1,6 @@
-// One attempt to claim an item, alone or within the acknowledgement of another.
+// One attempt to claim an item, alone or together with an acknowledgement; see joint-commits.ts.
 
-import { type Client, type Compare, compare, type Op, op, type Txn } from "../../../sdk/index.ts";
-import type { CancelSignal } from "../../../sdk/internal/abort.ts";
-import { isUnconfirmed } from "../../errors.ts";
+import { type Compare, compare, type Op, op } from "../../../sdk/index.ts";
 import { commitSettled } from "../../internal/settled-commit.ts";
 import { WaitDeadline } from "../../internal/waiting.ts";
 import { describeHolder, uniquePart } from "../../ownership/contenders.ts";
@@ -23,55 +21,44 @@ export interface ClaimOptions {
   readonly end: () => void;
 }
 
-/** The txn whose conditions, once false, stay false. `mark` is the value of the claim. */
-function claimTxn(client: Client, { kv, record }: Candidate, { layout, session, hasMarker }: ClaimOptions, mark: string) {
-  const text = recordText(record);
-  return client
-    .txn()
-    .if(compare(kv.key).modRevision("==", kv.modRevision), ...(hasMarker ? [compare(layout.marker).exists()] : []))
-    .then(
-      op.delete(kv.key),
-      ...layout.store(layout.claimed + text, record, kv.value),
-      op.put(layout.claims + text, mark, { leaseId: session.id }),
-    )
-    .else(op.get(layout.claims + text), op.keys(layout.marker));
-}
-
-type ClaimTxn = ReturnType<typeof claimTxn>;
-type ClaimResult = Awaited<ReturnType<ClaimTxn["commit"]>>;
+/** A number is the revision that has created the claim. */
+type Outcome = bigint | "notApplied" | "unknown";
 
 export class PendingClaim {
+  /** Hold while the item is available. */
+  readonly conditions: readonly Compare[];
+  /** Hold while an item that was read ahead is next. They can become true again. */
+  readonly ifNext: readonly Compare[];
+  readonly writes: readonly Op<unknown>[];
   readonly #context: QueueContext;
   readonly #candidate: Candidate;
   readonly #options: ClaimOptions;
+  readonly #claimKey: string;
   /** Identifies the consumer, and identifies our own claim after a lost response. */
   readonly #mark: string;
-  readonly #txn: ClaimTxn;
-  readonly #ifNext: readonly Compare[];
-  /** `unconfirmed` once a request has an unknown outcome. `rejected` if the one of {@link commitWithin} had no effect. */
-  #outcome: ClaimResult | "unsent" | "unconfirmed" | "rejected" = "unsent";
+  /** Of the joint commit, or `unknown` after any request without a response. */
+  #outcome: Outcome | undefined;
 
-  /** @param ifNext Further conditions, which can become true again. */
   constructor(context: QueueContext, candidate: Candidate, ifNext: readonly Compare[], options: ClaimOptions) {
-    const { session, runTimeoutMs } = options;
+    const { kv, record } = candidate;
+    const { layout, session, hasMarker, runTimeoutMs } = options;
+    const text = recordText(record);
     this.#context = context;
     this.#candidate = candidate;
     this.#options = options;
+    this.#claimKey = layout.claims + text;
     this.#mark = describeHolder(session.client, uniquePart(session.client, session.id), { runTimeoutMs });
-    this.#txn = claimTxn(context.client, candidate, options, this.#mark);
-    this.#ifNext = ifNext;
+    this.conditions = [compare(kv.key).modRevision("==", kv.modRevision), ...(hasMarker ? [layout.ifMarked] : [])];
+    this.ifNext = ifNext;
+    this.writes = [
+      op.delete(kv.key),
+      ...layout.store(layout.claimed + text, record, kv.value),
+      op.put(this.#claimKey, this.#mark, { leaseId: session.id }),
+    ];
   }
 
-  /** Commits `outer` once, with the claim at the end of its `then` branch. Returns whether its own conditions held. */
-  async commitWithin(outer: Txn<readonly Op<unknown>[], readonly Op<unknown>[]>, signal: CancelSignal) {
-    try {
-      const { succeeded, responses } = await outer.then(this.#txn.if(...this.#ifNext).asOp()).commit({ signal });
-      this.#outcome = succeeded ? (responses.at(-1) as ClaimResult) : "rejected";
-      return succeeded;
-    } catch (error) {
-      this.#outcome = isUnconfirmed(error) ? "unconfirmed" : "rejected";
-      throw error;
-    }
+  onJointOutcome(outcome: Outcome): void {
+    this.#outcome = outcome;
   }
 
   /**
@@ -80,38 +67,44 @@ export class PendingClaim {
    * item goes unnoticed.
    */
   async complete(): Promise<Claim | undefined> {
-    let claim: Claim | undefined;
+    let token = typeof this.#outcome === "bigint" ? this.#outcome : undefined;
     try {
-      if (this.#outcome === "rejected") return undefined;
-      const known = typeof this.#outcome === "object" ? this.#outcome : undefined;
-      claim = this.#toClaim(known ?? (await this.#send(this.#txn.if(...this.#ifNext))));
-      if (claim === undefined && this.#outcome === "unconfirmed" && this.#ifNext.length > 0) await this.#fenceOff();
-      return claim;
+      if (token === undefined && this.#outcome !== "notApplied") token = await this.#send(this.ifNext);
+      if (token === undefined && this.#outcome === "unknown" && this.ifNext.length > 0) await this.#fenceOff();
+      return token === undefined ? undefined : this.#toClaim(token);
     } finally {
-      if (claim === undefined) this.#options.end();
+      if (token === undefined) this.#options.end();
     }
   }
 
   /** A late request could claim the item once it is next again. Moving the item prevents that, and keeps its place. */
   async #fenceOff(): Promise<void> {
-    const claim = this.#toClaim(await this.#send(this.#txn));
-    if (claim !== undefined) await new QueueItem(this.#context, claim, undefined).abandon();
+    const token = await this.#send([]);
+    if (token !== undefined) await new QueueItem(this.#context, this.#toClaim(token), undefined).abandon();
   }
 
-  async #send(txn: ClaimTxn): Promise<ClaimResult> {
-    const { session } = this.#options;
-    using deadline = new WaitDeadline(this.#context.client, `queue ${this.#context.name}`, { signal: session.signal });
-    const onUnknown = (): void => void (this.#outcome = "unconfirmed");
-    return await retryInSession(session, deadline, (signal) => commitSettled(txn, signal), onUnknown);
+  /** Returns the token, if the item is ours. */
+  async #send(ifNext: readonly Compare[]): Promise<bigint | undefined> {
+    const { client, name } = this.#context;
+    const { layout, session } = this.#options;
+    const claiming = client
+      .txn()
+      .if(...this.conditions, ...ifNext)
+      .then(...this.writes)
+      .else(op.get(this.#claimKey), op.keys(layout.marker));
+    using deadline = new WaitDeadline(client, `queue ${name}`, { signal: session.signal });
+    const onUnknown = (): void => void (this.#outcome = "unknown");
+    const result = await retryInSession(session, deadline, (signal) => commitSettled(claiming, signal), onUnknown);
+    if (result.succeeded) return result.revision;
+    const [claim, markers] = result.responses;
+    if (claim?.value === this.#mark) return claim.createRevision;
+    if (markers.length === 0) this.#context.layout.invalidate();
+    return undefined;
   }
 
-  #toClaim(result: ClaimResult): Claim | undefined {
-    let token: bigint | undefined;
-    if (result.succeeded) token = result.revision;
-    else if (result.responses[0]?.value === this.#mark) token = result.responses[0].createRevision;
-    else if (result.responses[1].length === 0) this.#context.layout.invalidate();
+  #toClaim(token: bigint): Claim {
     const { kv, record } = this.#candidate;
     const { layout, session, end } = this.#options;
-    return token === undefined ? undefined : { record, value: kv.value, layout, session, token, end };
+    return { record, value: kv.value, layout, session, token, end };
   }
 }

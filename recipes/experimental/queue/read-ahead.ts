@@ -2,7 +2,7 @@
 // nothing. Each item comes with conditions under which no other has moved ahead of it, and its claim compares them.
 import { type Compare, compare } from "../../../sdk/index.ts";
 import type { Clock } from "../../../sdk/internal/clock.ts";
-import { type Candidate, type SearchResult, versionOf } from "./finder.ts";
+import { type Backlog, type Candidate, type SearchResult, versionOf } from "./finder.ts";
 import { dueImmediately, type QueueLayout } from "./layout.ts";
 
 /** An item that was read ahead. */
@@ -13,12 +13,8 @@ export interface NextItem extends Candidate {
 }
 
 interface Page {
-  readonly layout: QueueLayout;
   /** In delivery order. */
-  readonly items: Candidate[];
-  readonly revision: bigint;
-  /** Hold while no delayed item has been stored that is due before the page expires. */
-  readonly ifNoneDue: readonly Compare[];
+  readonly items: NextItem[];
   /** In Unix milliseconds. */
   expiresAtMs: number;
   /** How many items it has provided. */
@@ -74,10 +70,7 @@ export class ReadAhead {
     page.used += 1;
     this.#claiming.add(versionOf(item.kv));
     this.#provided?.add(versionOf(item.kv));
-    const { layout, revision, ifNoneDue } = page;
-    // Within its own priority, new items are stored behind it.
-    const moreUrgent = { from: layout.ready.from, to: layout.readyStart(item.record.priority, 0n) };
-    return { ...item, layout, ifNext: [compare(moreUrgent).modRevision("<", revision + 1n), ...ifNoneDue] };
+    return item;
   }
 
   /** Receives the outcome of every claim, also of an item that was not read ahead. */
@@ -111,14 +104,10 @@ export class ReadAhead {
     if (this.#provided !== provided) return;
     this.#provided = undefined;
     this.onSearch(result);
-    const { ready = [], revision = 0n, nextDueMs = 0 } = result.backlog ?? {};
-    const items = ready.filter(({ kv }) => !provided.has(versionOf(kv)));
-    const expiresAtMs = Math.min(startMs + maxAgeMs, nextDueMs);
-    const ifNoneDue = [
-      { from: layout.delayed, to: layout.delayedStart(dueImmediately + 1) },
-      { from: layout.delayedStart(Math.max(0, startMs - maxLateMs)), to: layout.delayedStart(startMs + maxAgeMs) },
-    ].map((range) => compare(range).modRevision("<", revision + 1n));
-    this.#page = { layout, items, revision, ifNoneDue, expiresAtMs, used: 0 };
+    const { backlog } = result;
+    const items = backlog === undefined ? [] : toNextItems(layout, backlog, startMs);
+    const expiresAtMs = Math.min(startMs + maxAgeMs, backlog?.nextDueMs ?? 0);
+    this.#page = { items: items.filter(({ kv }) => !provided.has(versionOf(kv))), expiresAtMs, used: 0 };
     // Otherwise the same read would be repeated at once.
     if (this.isLow) this.#hasMore = false;
   }
@@ -129,4 +118,20 @@ export class ReadAhead {
     this.#hasMore = false;
     this.#streak = 0;
   }
+}
+
+/** `startMs` is the time at which the search began. The conditions suffice until {@link maxAgeMs} later. */
+function toNextItems(layout: QueueLayout, { ready, revision }: Backlog, startMs: number): NextItem[] {
+  const ifUnwritten = (from: string, to: string): Compare => compare({ from, to }).modRevision("<", revision + 1n);
+  const ifNoneDue = [
+    ifUnwritten(layout.delayed, layout.delayedStart(dueImmediately + 1)),
+    ifUnwritten(layout.delayedStart(Math.max(0, startMs - maxLateMs)), layout.delayedStart(startMs + maxAgeMs)),
+  ];
+  const firstLarge = ready.findIndex(({ kv }) => kv.value.length > maxItemBytes);
+  const small = firstLarge === -1 ? ready : ready.slice(0, firstLarge);
+  return [...Map.groupBy(small, ({ record }) => record.priority)].flatMap(([priority, items]) => {
+    // Within a priority, new items are stored behind the others.
+    const ifNext = [ifUnwritten(layout.ready.from, layout.readyStart(priority, 0n)), ...ifNoneDue];
+    return items.map(({ kv, record }) => ({ kv, record, layout, ifNext }));
+  });
 }
