@@ -132,7 +132,11 @@ export class Fetcher {
       this.#promised -= 1;
       if (claim === undefined) this.#notify();
     };
-    this.#deliverInTurn(item, acknowledged.then(() => pending.complete()), onTurn).catch((error) => {
+    this.#deliverInTurn(
+      item,
+      acknowledged.then(() => pending.complete()),
+      onTurn,
+    ).catch((error) => {
       const text = `failed to claim item ${item.record.id} of queue ${this.#context.name}: ${reasonOf(error)}`;
       // The worker reports a lost session with its own item.
       if (session.lost === undefined) this.#context.warn(text, error);
@@ -290,7 +294,8 @@ export class Fetcher {
     if (this.#isSweepDue) await this.#sweep(layout, deadline);
     const known = this.#takeReadAhead();
     if (known.length > 0) await this.#claimAll(known, layout, session);
-    else if (this.#readAhead.isLow) await this.#readAhead.refill(layout, (count) => this.#find(layout, count, 1, deadline));
+    else if (this.#readAhead.isLow)
+      await this.#readAhead.refill(layout, (count) => this.#find(layout, count, 1, deadline));
     // A search would return the items that are being claimed.
     else if (this.#claiming.size > 0) await Promise.allSettled(this.#claiming);
     else if (this.#demand > 0) return this.#claimFromSearch(layout, session, deadline);

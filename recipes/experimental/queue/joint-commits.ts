@@ -17,7 +17,7 @@ interface Pair {
 interface Batch {
   readonly session: Session;
   readonly pairs: Pair[];
-  readonly committed: Promise<boolean>;
+  readonly committed: PromiseWithResolvers<boolean>;
 }
 
 /** A pair has up to 8 operations, and the default of `--max-txn-ops` is 128. */
@@ -33,23 +33,23 @@ export class JointCommits {
 
   /** Resolves with whether the acknowledgement was applied. It is not if any other in its transaction has lost its item. */
   commit(session: Session, acknowledgement: AnyTxn, claim: PendingClaim): Promise<boolean> {
-    if (this.#open?.session !== session || this.#open.pairs.length === maxPairs) this.#open = this.#start(session);
-    this.#open.pairs.push({ acknowledgement, claim });
-    return this.#open.committed;
+    if (this.#open?.session !== session) this.#flush();
+    if (this.#open === undefined) {
+      this.#open = { session, pairs: [], committed: Promise.withResolvers() };
+      this.#client.clock.nextTurn(() => this.#flush());
+    }
+    const { pairs, committed } = this.#open;
+    if (pairs.push({ acknowledgement, claim }) === maxPairs) this.#flush();
+    return committed.promise;
   }
 
-  #start(session: Session): Batch {
-    const pairs: Pair[] = [];
-    const { promise: committed, resolve } = Promise.withResolvers<boolean>();
-    const send = (): void => {
-      if (this.#open?.pairs === pairs) this.#open = undefined;
-      resolve(this.#send(session, pairs));
-    };
-    runDetached(() => this.#client.clock.nextTurn(send));
-    return { session, pairs, committed };
+  #flush(): void {
+    const batch = this.#open;
+    this.#open = undefined;
+    batch?.committed.resolve(runDetached(() => this.#send(batch)));
   }
 
-  async #send(session: Session, pairs: readonly Pair[]): Promise<boolean> {
+  async #send({ session, pairs }: Batch): Promise<boolean> {
     const claims = pairs.map(({ claim }) => claim);
     const acknowledgements = pairs.map(({ acknowledgement }) => acknowledgement.parts);
     const claiming = this.#client

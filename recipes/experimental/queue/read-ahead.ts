@@ -23,7 +23,7 @@ interface Page {
 
 /** Successful claims in a row before reading ahead. While consumers compete for the head, a page would be outdated at once. */
 const minStreak = 4;
-const maxPageItems = 256;
+const maxPageItems = 400;
 const maxPageBytes = 4 * 1024 * 1024;
 /** Transferring a larger item takes longer than the round trip that reading it ahead would save. */
 const maxItemBytes = 64 * 1024;
@@ -52,10 +52,15 @@ export class ReadAhead {
     this.#clock = clock;
   }
 
-  /** Whether {@link refill} is due: the page lasts for only about one more round trip. */
+  /** Whether {@link refill} is due: the page lasts for only about two more round trips. */
   get isLow(): boolean {
-    const reserve = Math.min(this.#claiming.size + 1, this.#streak / 2, maxPageItems / 2);
+    const reserve = Math.min(2 * this.#claiming.size + 1, this.#pageItems / 2);
     return this.#hasMore && this.#streak >= minStreak && (this.#page?.items.length ?? 0) <= reserve;
+  }
+
+  /** A page is wasted if another consumer takes its first item, so its size follows how long none has. */
+  get #pageItems(): number {
+    return Math.min(4 * this.#streak, maxPageItems);
   }
 
   /** Returns the next item, if it is known. The caller must claim it, and pass the outcome to {@link onClaimEnd}. */
@@ -97,7 +102,7 @@ export class ReadAhead {
   async refill(layout: QueueLayout, search: (count: number) => Promise<SearchResult>): Promise<void> {
     const provided = new Set(this.#claiming);
     this.#provided = provided;
-    const wanted = Math.min(this.#streak, maxPageItems) + provided.size;
+    const wanted = this.#pageItems + provided.size;
     const startMs = Math.floor(this.#clock.wallMs());
     const result = await search(Math.min(wanted, Math.floor(maxPageBytes / this.#largestBytes)));
     // A claim has failed, so an item in `provided` may still be ready.

@@ -149,10 +149,7 @@ class BalancedChannel implements GrpcChannel {
         count += added.length - removed.length;
         onList();
       });
-      resolver.whenReady(
-        onList,
-        () => this.#setState(connectivityState.idle),
-      );
+      resolver.whenReady(onList, () => this.#setState(connectivityState.idle));
       return resolver;
     });
     this.#context = {

@@ -16,7 +16,9 @@ export function withIntent(start: Buffer, intent: string): Buffer {
   if (!head.slice(0, lineEnd).endsWith(" HTTP/1.1")) return start;
   const headers = head.slice(lineEnd).replace(forwardedIntent, "");
   const changed = `${head.slice(0, lineEnd)}\r\n${intentHeader}: ${intent}${headers}`;
-  return Buffer.concat([Buffer.from(changed, "latin1"), start.subarray(headEnd)]);
+  const result = Buffer.allocUnsafe(changed.length + start.length - headEnd);
+  start.copy(result, result.write(changed, "latin1"), headEnd);
+  return result;
 }
 
 /**

@@ -34,7 +34,8 @@ async function sendingByName(): Promise<() => Promise<unknown>> {
 
 function sendingToAddresses(): () => Promise<unknown> {
   // These are the options of `http.globalAgent`, which a connector also has.
-  const send = job.kind === "fetch" ? sendWithFetch(fetch) : sendWithAgent(new Agent({ keepAlive: true, timeout: 5000 }));
+  const send =
+    job.kind === "fetch" ? sendWithFetch(fetch) : sendWithAgent(new Agent({ keepAlive: true, timeout: 5000 }));
   let turn = 0;
   return () => send(`http://127.0.0.1:${job.ports[turn++ % job.ports.length]}`, job);
 }

@@ -9,6 +9,7 @@ import { json } from "node:stream/consumers";
 import { type TestContext, test } from "node:test";
 import { Mutex, Registry } from "../../../recipes/index.ts";
 import { connect } from "../../../sdk/index.ts";
+import { compareRelays, startRelayedBackend } from "../../recipes/registry/calls/relays.ts";
 import { isRefused } from "../../recipes/support.ts";
 import { freePorts } from "../../support/free-ports.ts";
 import { installPackages } from "../../support/npm-packages.ts";
@@ -21,6 +22,17 @@ const packages = [
   ...["next@16.5.3", "react@19.3.1", "react-dom@19.3.1"],
   ...["typescript@5.9.3", "@types/react@19.2.0", "@types/node@26.6.13"],
 ];
+
+/** Returns the response of a backend, which it gets by name or with the global fetch. */
+const relayRoute = `
+export async function GET(request, { params }) {
+  const { side, use, name } = await params;
+  const origin = side === "name" ? "http://backend" : new URL(request.url).searchParams.get("origin");
+  const response = await (side === "name" ? quorate.fetch : fetch)(origin + "/" + name);
+  if (use === "cloned") return response.clone();
+  return use === "wrapped" ? new Response(response.body, response) : response;
+}
+`;
 
 /** Copies a package into the project, with the installed versions of its dependencies. */
 function copyPackage(from: string, name: string, project: string): void {
@@ -43,7 +55,7 @@ async function build(t: TestContext): Promise<string> {
   const page = readFileSync(join(repositoryRoot, "docs", "guide", "nextjs.md"), "utf8");
   const files = [...page.matchAll(/`([^`\n]+)`:\n\n```\w+\n(.*?)^```$/gms)];
   assert.equal(files.length, page.match(/^```\w+$/gm)!.length, "every code block of the page is a file");
-  for (const [, path = "", code = ""] of files) {
+  for (const [, path = "", code = ""] of [...files, ["", "app/relay/[side]/[use]/[name]/route.js", relayRoute]]) {
     mkdirSync(dirname(join(project, path)), { recursive: true });
     writeFileSync(join(project, path), code);
   }
@@ -73,6 +85,13 @@ test("a Next.js application survives restarts of the store and a deploy with a l
     return { app, port };
   };
   const old = await start();
+
+  using backend = await startRelayedBackend();
+  await registry.register({ service: "backend", address: backend.address });
+  await compareRelays(
+    ["returned", "cloned", "wrapped"],
+    (side, use, name) => `http://127.0.0.1:${old.port}/relay/${side}/${use}/${name}?origin=http://${backend.address}`,
+  );
 
   await using fetch = registry.createFetch();
   const versions: number[] = [];

@@ -5,11 +5,13 @@ import type { RequestListener, ServerResponse } from "node:http";
 import { Readable } from "node:stream";
 import { buffer } from "node:stream/consumers";
 import { test } from "node:test";
-import { isDeepStrictEqual } from "node:util";
+import { inspect, isDeepStrictEqual } from "node:util";
 import { setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
 import { brotliCompressSync, deflateRawSync, deflateSync, gzipSync } from "node:zlib";
 import { Registry } from "../../../../recipes/index.ts";
+import { ResponseBody } from "../../../../recipes/registry/calls/response-body.ts";
+import { fc } from "../../../support/fast-check.ts";
 import { sleep, waitFor } from "../../../support/wait.ts";
 import { eachTarget } from "../../support.ts";
 import { registerAll, startHttp } from "../backends.ts";
@@ -49,6 +51,9 @@ const finite: Table<(response: ServerResponse) => unknown> = {
   brotli: encoded("br", brotliCompressSync("brotli")),
   unknownEncoding: encoded("other", large),
   reset: (response) => response.destroy(),
+  json: (response) => response.setHeader("content-type", "application/json").end('\ufeff{"a":"ü"}'),
+  invalidText: (response) => response.end(Buffer.of(0x61, 0xff, 0xc3)),
+  form: (response) => response.setHeader("content-type", "application/x-www-form-urlencoded").end("a=1&b=2"),
 };
 const endless: typeof finite = {
   endlessSmall: (response) => response.write("part"),
@@ -78,6 +83,82 @@ const droppers: typeof readers = {
   clonedAndIgnored: async (response) => response.clone().status,
 };
 
+const describeBytes = (bytes: Uint8Array) => [bytes.constructor.name, bytes.buffer.byteLength, digest(bytes)];
+const describeStream = (body: ReadableStream | null) => body && [body.constructor.name, body.locked];
+
+/** A use of each member of `Response.prototype`, by its name. Some exist only in newer versions of Node.js. */
+const members: Table<(response: Response, side: Side) => unknown> = {
+  constructor: (response: Response) => [response.constructor === Response, response instanceof Response],
+  type: ({ type }) => type,
+  url: ({ url }, { origin }) => url.replace(origin, ""),
+  redirected: ({ redirected }) => redirected,
+  status: ({ status }) => status,
+  ok: ({ ok }) => ok,
+  statusText: ({ statusText }) => statusText,
+  headers: (response) => [response.headers === response.headers, response.headers.getSetCookie()],
+  body: (response) => [response.body === response.body, describeStream(response.body)],
+  bodyUsed: ({ bodyUsed }) => bodyUsed,
+  clone: (response, side) => describeResponse(response.clone(), side),
+  blob: (response) => response.blob().then(async (blob) => [blob.type, digest(await blob.bytes())]),
+  arrayBuffer: (response) => response.arrayBuffer().then((bytes) => describeBytes(new Uint8Array(bytes))),
+  bytes: (response) => response.bytes().then(describeBytes),
+  text: (response) => response.text().then(digest),
+  json: (response) => response.json(),
+  formData: (response) => response.formData().then((form) => [...form]),
+  textStream: async (response) => digest(await buffer(Reflect.get(response, "textStream").call(response))),
+  "Symbol(nodejs.util.inspect.custom)": (response) =>
+    inspect(response).match(/^Response|^ {2}(status|ok|bodyUsed|type)\b.*/gm),
+  "Symbol(Symbol.toStringTag)": (response) => String(response),
+};
+const memberNames = Reflect.ownKeys(Response.prototype).map(String);
+
+/** The state of a generated sequence. A step may continue with another response. */
+interface Sequence {
+  response: Response;
+  readonly side: Side;
+  readonly pending: Promise<unknown>[];
+}
+const sequenceSteps: Table<(sequence: Sequence) => unknown> = {
+  ...Object.fromEntries(memberNames.map((name) => [name, ({ response, side }) => members[name]!(response, side)])),
+  useClone: (sequence) => {
+    const original = sequence.response;
+    sequence.response = original.clone();
+    sequence.pending.push(readers["read"]!(original).catch(describeError));
+  },
+  rewrap: (sequence) => {
+    const wrapped = new Response(sequence.response.body, sequence.response);
+    sequence.pending.push(wrapped.text().then((text) => [wrapped.status, digest(text)], describeError));
+  },
+  startReading: ({ response, pending }) => pending.push(response.text().then(digest, describeError)),
+  lockAndRelease: ({ response }) => response.body?.getReader().releaseLock(),
+  lock: ({ response }) => void response.body?.getReader(),
+  stream: ({ response }) => readers["streamed"]!(response),
+  // Canceling one branch of a cloned body waits for the other.
+  cancel: ({ response }) => void response.body?.cancel().catch(() => undefined),
+  enumerate: ({ response }) => {
+    const names: string[] = [];
+    for (const name in response) names.push(name);
+    return [names.sort(), keys(response), JSON.stringify(response)];
+  },
+};
+
+async function sample<T>(arbitrary: fc.Arbitrary<T>, numRuns: number): Promise<T[]> {
+  const samples = await fc.sample(
+    fc.property(arbitrary, () => true),
+    { numRuns },
+  );
+  return samples.map(([value]) => value);
+}
+
+/** Tells a synchronous error from a rejection. */
+async function outcomeOf(run: () => unknown): Promise<unknown> {
+  try {
+    return await Promise.resolve(run()).catch((error) => `rejects with ${describeError(error)}`);
+  } catch (error) {
+    return `throws ${describeError(error as Error)}`;
+  }
+}
+
 function formOf(blob: Blob): FormData {
   const form = new FormData();
   form.append("file", blob, "a.txt");
@@ -93,6 +174,7 @@ const requestBodies: Table<() => NonNullable<RequestInit["body"]> | null> = {
   largeBlob: () => new Blob(parts, { type: "text/x" }),
   largeStream: () => Readable.from(parts),
 };
+const chosenHeaders = ["content-type", "x-a", "cache-control"];
 const reasons: Table<unknown> = {
   default: undefined,
   timeout: new DOMException("late", "TimeoutError"),
@@ -119,6 +201,8 @@ eachTarget(
         const body = (await buffer(request)).toString("latin1");
         const [type, boundary = "no boundary"] = headers["content-type"]?.split(/ ?boundary=/) ?? [];
         if (name === "echo") response.end(`${method} ${type} ${digest(body.replaceAll(boundary, ""))}`);
+        else if (name === "request")
+          response.end(JSON.stringify([method, body, chosenHeaders.map((each) => headers[each])]));
         else if (/^\d+$/.test(name)) response.writeHead(Number(name), { location: "/echo" }).end("moved");
         else if (name === "headers")
           response.end(`${headers.authorization} ${headers["cache-control"]} ${headers.pragma}`);
@@ -166,6 +250,112 @@ eachTarget(
             ),
           ),
         ),
+      );
+    });
+
+    test("each member of Response has the same result, alone and in generated sequences", async () => {
+      assert.deepEqual(
+        memberNames.filter((name) => !Object.hasOwn(members, name)),
+        [],
+      );
+      using context = await setUp();
+      const paths = ["empty", "small", "large", "gzip", "noContent", "json", "invalidText", "form", "301"];
+      const names = keys(sequenceSteps);
+      const generated = fc.tuple(
+        fc.constantFrom(...paths),
+        fc.array(fc.constantFrom(...names), { minLength: 2, maxLength: 6 }),
+      );
+      const alone = paths.flatMap((path) => names.map((name) => [path, [name]] as const));
+      await context.compare(
+        [...alone, ...(await sample(generated, 500))].map(
+          ([path, steps]): Case => [
+            `${path} ${steps}`,
+            async (side) => {
+              const sequence: Sequence = { response: await side.fetch(`${side.origin}/${path}`), side, pending: [] };
+              const results: unknown[] = [];
+              for (const step of steps)
+                results.push(await outcomeOf(() => sequenceSteps[step]!(sequence)), sequence.response.bodyUsed);
+              return [results, await Promise.all(sequence.pending)];
+            },
+          ],
+        ),
+      );
+    });
+
+    test("an abort fails each reader of an unfinished body, whatever was used before", async () => {
+      using context = await setUp();
+      const reading = ["blob", "arrayBuffer", "bytes", "text", "json", "formData", "stream"];
+      const cases = ["headers", "body", "lockAndRelease"].flatMap((first) =>
+        reading.flatMap((reader) =>
+          ["before", "after"].map(
+            (when): Case => [
+              `${first} ${reader}, abort ${when}`,
+              async (side) => {
+                const controller = new AbortController();
+                const response = await side.fetch(`${side.origin}/endlessSmall`, { signal: controller.signal });
+                const sequence: Sequence = { response, side, pending: [] };
+                sequenceSteps[first]!(sequence);
+                if (when === "before") controller.abort();
+                const result = outcomeOf(() => sequenceSteps[reader]!(sequence));
+                controller.abort();
+                await waitFor("the socket is closed", () => context.open.size === 0);
+                return result;
+              },
+            ],
+          ),
+        ),
+      );
+      await context.compare(cases);
+    });
+
+    test("generated options, valid or not, have the same result", async () => {
+      using context = await setUp();
+      const options = fc.record(
+        {
+          method: fc.constantFrom<unknown>("GET", "POST", "post", "PUT", "PATCH", "HEAD", "TRACE", "a b", undefined),
+          body: fc.constantFrom<unknown>("ü", "", "\ud800", null, undefined, 7, new URLSearchParams("a=b")),
+          headers: fc.constantFrom<unknown>(
+            { "Content-Type": "a/b" },
+            [
+              ["x-a", " 1 "],
+              ["X-A", "2"],
+            ],
+            new Headers({ "x-a": "3" }),
+            { "a b": "" },
+            { "x-a": "\n1\n2" },
+            null,
+          ),
+          redirect: fc.constantFrom<unknown>("manual", "other", undefined),
+          signal: fc.constantFrom<unknown>(new AbortController().signal, AbortSignal.abort(), null, "signal"),
+          cache: fc.constantFrom<unknown>("no-store", "other"),
+        },
+        { requiredKeys: [], noNullPrototype: true },
+      );
+      await context.compare(
+        (await sample(fc.tuple(options, fc.boolean()), 400)).map(
+          ([given, isInherited]): Case => [
+            `${inspect(given)} ${isInherited}`,
+            async ({ fetch, origin }) => {
+              const init = (isInherited ? Object.create(given) : given) as RequestInit;
+              return (await fetch(`${origin}/request`, init)).text();
+            },
+          ],
+        ),
+      );
+    });
+
+    test("a small call creates no Request and no web stream", async (t) => {
+      using context = await setUp();
+      const { fetch } = context.byName;
+      await (await fetch("http://billing/json")).json();
+      const created = [t.mock.method(globalThis, "Request"), t.mock.method(ResponseBody.prototype, "toStream")];
+      for (const init of [{}, { method: "POST", body: "{}", headers: { "content-type": "application/json" } }]) {
+        const response = await fetch("http://billing/json", { ...init, signal: AbortSignal.timeout(60_000) });
+        assert.deepEqual([response.ok, await response.json()], [true, { a: "ü" }]);
+      }
+      assert.deepEqual(
+        created.map(({ mock }) => mock.callCount()),
+        [0, 0],
       );
     });
 
