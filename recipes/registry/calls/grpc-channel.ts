@@ -250,7 +250,10 @@ class BalancedChannel implements GrpcChannel {
   #keepWhileListed(key: string, instance: InstanceChannel): void {
     const listed = this.#listed;
     // A retry may use an instance that was removed, or a channel that was closed, after the pick.
-    if (this.#context.isClosed() || !listed?.has(key)) return instance.retire();
+    if (this.#context.isClosed() || !listed?.has(key)) {
+      instance.retire();
+      return;
+    }
     this.#instances.set(key, instance);
     const stopWatching = listed.watch(key, () => {
       if (listed.has(key)) return;

@@ -95,8 +95,8 @@ const members: Table<(response: Response, side: Side) => unknown> = {
   status: ({ status }) => status,
   ok: ({ ok }) => ok,
   statusText: ({ statusText }) => statusText,
-  headers: (response) => [response.headers === response.headers, response.headers.getSetCookie()],
-  body: (response) => [response.body === response.body, describeStream(response.body)],
+  headers: (response) => [Object.is(response.headers, response.headers), response.headers.getSetCookie()],
+  body: (response) => [Object.is(response.body, response.body), describeStream(response.body)],
   bodyUsed: ({ bodyUsed }) => bodyUsed,
   clone: (response, side) => describeResponse(response.clone(), side),
   blob: (response) => response.blob().then(async (blob) => [blob.type, digest(await blob.bytes())]),
@@ -141,14 +141,6 @@ const sequenceSteps: Table<(sequence: Sequence) => unknown> = {
     return [names.sort(), keys(response), JSON.stringify(response)];
   },
 };
-
-async function sample<T>(arbitrary: fc.Arbitrary<T>, numRuns: number): Promise<T[]> {
-  const samples = await fc.sample(
-    fc.property(arbitrary, () => true),
-    { numRuns },
-  );
-  return samples.map(([value]) => value);
-}
 
 /** Tells a synchronous error from a rejection. */
 async function outcomeOf(run: () => unknown): Promise<unknown> {
@@ -267,7 +259,7 @@ eachTarget(
       );
       const alone = paths.flatMap((path) => names.map((name) => [path, [name]] as const));
       await context.compare(
-        [...alone, ...(await sample(generated, 500))].map(
+        [...alone, ...(await fc.sample(generated, { numRuns: 500 }))].map(
           ([path, steps]): Case => [
             `${path} ${steps}`,
             async (side) => {
@@ -332,7 +324,7 @@ eachTarget(
         { requiredKeys: [], noNullPrototype: true },
       );
       await context.compare(
-        (await sample(fc.tuple(options, fc.boolean()), 400)).map(
+        (await fc.sample(fc.tuple(options, fc.boolean()), { numRuns: 400 })).map(
           ([given, isInherited]): Case => [
             `${inspect(given)} ${isInherited}`,
             async ({ fetch, origin }) => {
