@@ -375,8 +375,10 @@ export class LeasedKeyReconciler<C> {
     const swept = this.hasBeenWritten ? [] : others.map((range) => op.delete(range));
     let expected: bigint;
     if (this.#written !== undefined) expected = this.#written.modRevision;
+    // The first write replaces any earlier owner, and learns of it when its compare fails.
+    else if (!this.hasBeenWritten) expected = 0n;
     else {
-      // The first write replaces any earlier owner. Later writes yield to a successor.
+      // Later writes yield to a successor.
       const read = (name: string) => client.kv.get(name, { codec: bytesCodec, signal: session.signal });
       const there = await read(key);
       if (this.#isSuccessor(there)) this.#reservation = this.#options.reservationOf?.(there!.value);
