@@ -669,6 +669,7 @@ const statePerCopy: { readonly [variable: string]: string } = {
   "recipes/experimental/releases/schema-threads.ts busy": "limits the threads that this copy starts",
   "recipes/experimental/releases/schema-threads.ts idle": "a thread that this copy started",
   "recipes/ownership/queue-entry.ts warned": "limits a warning",
+  "recipes/registry/calls/intended-instance.ts lastIntents": "a cache",
   "recipes/registry/catalog/endpoint.ts known": "a cache",
   "recipes/registry/catalog/service-instance.ts addressSets": "a cache",
   "recipes/experimental/persistent/probes.ts lookups": "merges concurrent DNS queries",

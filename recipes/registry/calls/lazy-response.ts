@@ -65,8 +65,10 @@ export class LazyResponse {
     return builtIn;
   }
 
-  private constructor(head: ResponseHead, body: ResponseBody | undefined) {
+  private constructor(head: ResponseHead, body: ResponseBody | undefined, delegate?: Response, headers?: Headers) {
     this.#head = head;
+    this.#delegate = delegate;
+    this.#headers = headers;
     this.#body = body;
   }
 
@@ -104,10 +106,7 @@ export class LazyResponse {
   }
 
   clone(): LazyResponse {
-    const clone = new LazyResponse(this.#head, undefined);
-    clone.#delegate = this.#delegated().clone();
-    clone.#headers = new Headers(this.headers);
-    return clone;
+    return new LazyResponse(this.#head, undefined, this.#delegated().clone(), new Headers(this.headers));
   }
 
   text(): Promise<unknown> {

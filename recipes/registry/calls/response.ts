@@ -13,7 +13,7 @@ const needsBuiltIn = "Bun" in globalThis || "Deno" in globalThis;
 export function toResponse(message: IncomingMessage, request: OutgoingRequest, redirected: boolean): Response {
   const { statusCode: status = 0, statusMessage: statusText = "", rawHeaders } = message;
   try {
-    if (status < 200) throw new RangeError("expected a status of at least 200");
+    if (status < 200) throw new TypeError("expected a status of at least 200");
     const hasBody = request.method !== "HEAD" && !nullBodyStatuses.includes(status);
     if (!hasBody) message.resume();
     const body = hasBody ? new ResponseBody(message, request) : undefined;
