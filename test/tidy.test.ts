@@ -660,7 +660,7 @@ const clientMatches = (pattern: RegExp): string[] =>
 const statePerCopy: { readonly [variable: string]: string } = {
   "recipes/config/settings.ts inputs": "only the configuration that has written an entry reads it",
   "sdk/call/unary-invoker.ts lastMetadata": "a cache",
-  "sdk/call/unary-invoker.ts spareWriter": "a cache",
+  "sdk/internal/encode-message.ts spareWriter": "a cache",
   "sdk/connection/http2-session.ts hasWarned": "limits a warning",
   "sdk/internal/abort.ts abortCallbacks": "merges the listeners that this copy adds",
   "sdk/internal/time-slice.ts slice": "limits the work of this copy",

@@ -122,13 +122,7 @@ export async function openMemberCore<T extends Transport>(options: MemberCoreOpt
   onOpened(() => peerVerifier.close());
   const watchLimits = options.watchLimits ?? memory?.watchLimits;
   const hub = new WatchHub(machine.mvcc, () => watchDriver.schedule(), watchLimits, memory?.watchPool);
-  memory?.track("wal_cache", () => memory.walCacheBytes);
-  memory?.track("write_buffer", () => backend.memoryBytes + machine.deletionBytes);
-  memory?.track("page_counts", () => machine.mvcc.pageCounts.bytes);
-  memory?.track("create_order", () => machine.mvcc.createOrder.bytes);
-  memory?.track("write_responses", () => machine.budget.responseBytes + machine.deletionBudget.responseBytes);
-  memory?.track("watchers", () => hub.watcherBytes);
-  memory?.track("watch_replays", () => hub.replayBytes);
+  if (memory !== undefined) trackMemory(memory, backend, machine, hub);
   const watchDriver = new WatchDriver(
     () => hub,
     clock,
@@ -164,7 +158,7 @@ export async function openMemberCore<T extends Transport>(options: MemberCoreOpt
       if (isDamage(error)) void recordDamage({ disk, dir }, error).then(options.onFailed);
       else options.onFailed(error);
     }),
-    isAwaited: (entries) => hub.awaits(entries),
+    isAwaited: (data) => hub.awaits(data),
     onStateReplaced: () => hub.onStateReplaced(),
     onEvents: (batch) => {
       options.onEvents(batch);
@@ -303,4 +297,15 @@ function checkWalMatchesStore(
     `the store has applied entry ${index} of term ${term}, but the WAL in ${walDir} contains ${wal.firstIndex()} to ` +
       `${wal.lastIndex()}: files are missing or were replaced`,
   );
+}
+
+/** Reports the components that have their own limits to the memory budget. */
+function trackMemory(memory: MemberMemory, backend: Backend, machine: Replica["machine"], hub: WatchHub): void {
+  memory.track("wal_cache", () => memory.walCacheBytes);
+  memory.track("write_buffer", () => backend.memoryBytes + machine.deletionBytes);
+  memory.track("page_counts", () => machine.mvcc.pageCounts.bytes);
+  memory.track("create_order", () => machine.mvcc.createOrder.bytes);
+  memory.track("write_responses", () => machine.budget.responseBytes + machine.deletionBudget.responseBytes);
+  memory.track("watchers", () => hub.watcherBytes);
+  memory.track("watch_replays", () => hub.replayBytes);
 }

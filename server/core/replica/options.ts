@@ -5,7 +5,7 @@ import type { Logger } from "../../lib/logger.ts";
 import type { Metrics } from "../../lib/metrics/metrics.ts";
 import type { Random } from "../../lib/random.ts";
 import type { RaftOptions } from "../raft/config.ts";
-import type { ConfState, Entry, RoleState } from "../raft/types.ts";
+import type { ConfState, RoleState } from "../raft/types.ts";
 import type { Command, MembershipCommand } from "../state/command.ts";
 import type { AppliedBatch } from "../state/mvcc/events.ts";
 import type { StateMachine } from "../state/state-machine.ts";
@@ -84,8 +84,8 @@ export interface ReplicaOptions {
   readonly leaseSlack?: number | undefined;
   /** Whether a member with a diverged history of this cluster is running. */
   readonly hasDivergedPeer: () => boolean;
-  /** Whether a watcher of this member may be waiting for one of the entries. */
-  readonly isAwaited: (entries: readonly Entry[]) => boolean;
+  /** Whether a watcher of this member may be waiting for the command in a log entry. */
+  readonly isAwaited: (data: Uint8Array) => boolean;
   /** Called in order with the events of each applied command, before its proposer gets the response. */
   readonly onEvents: (batch: AppliedBatch) => void;
   readonly onRoleState: (state: RoleState) => void;

@@ -3,7 +3,7 @@
 
 import type { Counter } from "../../lib/metrics/metrics.ts";
 import { RawNode } from "../raft/raw-node.ts";
-import type { RoleState, SnapshotMeta } from "../raft/types.ts";
+import type { Entry, RoleState, SnapshotMeta } from "../raft/types.ts";
 import { type Principal, systemUser } from "../state/auth/auth-command.ts";
 import { dependsOnLeaseKeys } from "../state/auth/authorize.ts";
 import type { Alarm, Command, LeaseCheckpoint, MembershipCommand } from "../state/command.ts";
@@ -434,14 +434,15 @@ export class Replica {
   /** If Raft throws, its state may be half updated. That fails the replica, never just the connection. */
   #createPeerHandler({ logger, metrics, isAwaited, onRemoved }: ReplicaOptions): PeerHandler {
     const suspicions = metrics.counter("quorate_leader_suspicions_total");
+    const isUrgent = (entries: readonly Entry[]): boolean =>
+      entries.length <= maxExaminedEntries && entries.some(({ kind, data }) => kind === "normal" && isAwaited(data));
     return {
       onMessage: (message) => {
         if (this.#isClosed) return;
         try {
           this.#readyLoop.catchUp();
           this.#node.step(message);
-          if (message.type === "append" && message.entries.length <= maxExaminedEntries && isAwaited(message.entries))
-            this.#node.requestCommit();
+          if (message.type === "append" && isUrgent(message.entries)) this.#node.requestCommit();
         } catch (error) {
           this.fail(error);
         }

@@ -4,7 +4,6 @@
 import { assert } from "../../lib/assert.ts";
 import { MemoryBudget } from "../../lib/memory-budget.ts";
 import type { Share, WaitableShare } from "../../lib/share.ts";
-import type { Entry } from "../raft/types.ts";
 import { isEmptyRange, rangeIncludes } from "../state/key-range.ts";
 import type { Event, EventBatch } from "../state/mvcc/events.ts";
 import { ChunkedReplay, type WatcherGroup } from "./chunked-replay.ts";
@@ -243,9 +242,9 @@ export class WatchHub {
     }
   }
 
-  /** Whether applying `entries` may deliver an event at once. It is an estimate, for deciding what is urgent. */
-  awaits(entries: readonly Entry[]): boolean {
-    return !this.#synced.isEmpty && entries.some((entry) => isWatchedEntry(this.#synced, entry));
+  /** Whether applying the command in a log entry may deliver an event at once. It is an estimate, for deciding what is urgent. */
+  awaits(data: Uint8Array): boolean {
+    return !this.#synced.isEmpty && isWatchedEntry(this.#synced, data);
   }
 
   /** Delivers a new revision to the synced watchers. Must be called once per revision, in order. */

@@ -1,13 +1,12 @@
 // Estimates, before a log entry is committed, whether it concerns a watcher.
-import type { Entry } from "../raft/types.ts";
 import type { Command, Operation } from "../state/command.ts";
 import { canChangeKeys, decodeEnvelope } from "../state/command-codec.ts";
 import type { Event } from "../state/mvcc/events.ts";
 import type { WatcherIndex } from "./watcher-index.ts";
 
 /** Never false for an entry that will create an event for one of `watchers`. */
-export function isWatchedEntry(watchers: WatcherIndex, { kind, data }: Entry): boolean {
-  return kind === "normal" && canChangeKeys(data) && isWatched(watchers, decodeEnvelope(data).command);
+export function isWatchedEntry(watchers: WatcherIndex, data: Uint8Array): boolean {
+  return canChangeKeys(data) && isWatched(watchers, decodeEnvelope(data).command);
 }
 
 function isWatched(watchers: WatcherIndex, command: Command | Operation): boolean {

@@ -60,7 +60,8 @@ export async function runIsolated(
   ] as const;
   const originals = replacements.map(([object, name]) => [object, name, Reflect.get(object, name)] as const);
   const install = (values: typeof originals): void => {
-    for (const [object, name, value] of values) Object.defineProperty(object, name, { value, configurable: true, writable: true });
+    for (const [object, name, value] of values)
+      Object.defineProperty(object, name, { value, configurable: true, writable: true });
     syncBuiltinESMExports();
   };
   install([...replacements]);
