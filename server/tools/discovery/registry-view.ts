@@ -408,14 +408,21 @@ export class RegistryView {
 const indexName = (name: string): string => name.toLowerCase();
 
 /** Keeps the identity of unchanged instances, so that caches keyed by instance remain valid. */
-const known = new WeakMap<MergedInstance, Instance | undefined>();
+const known = new WeakMap<MergedInstance, Instance>();
+
+function instanceOf(source: MergedInstance): Instance | undefined {
+  const cached = known.get(source);
+  if (cached !== undefined) return cached;
+  const instance = toInstance(source);
+  if (instance !== undefined) known.set(source, instance);
+  return instance;
+}
 
 const instancesOf = (catalog: Catalog, name: string): readonly Instance[] =>
-  catalog.mergedInstances(name).flatMap((source) => {
-    const instance = known.has(source) ? known.get(source) : toInstance(source);
-    known.set(source, instance);
-    return instance ?? [];
-  });
+  catalog
+    .mergedInstances(name)
+    .map(instanceOf)
+    .filter((instance) => instance !== undefined);
 
 const isListed = ({ state }: Instance): boolean => state === "listed";
 

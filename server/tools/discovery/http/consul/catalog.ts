@@ -2,6 +2,7 @@
 // blocking query.
 
 import type { Instance } from "../../instance.ts";
+import { differenceOf, type InstanceDifference } from "../../instance-difference.ts";
 import type { RegistryView } from "../../registry-view.ts";
 
 /**
@@ -36,6 +37,8 @@ export class ConsulCatalog {
   readonly #instances = new Map<string, readonly Instance[]>();
   /** The tags of each service, sorted. */
   readonly #tags = new Map<string, readonly string[]>();
+  /** For each service, the number of instances that have each tag. */
+  readonly #tagCounts = new Map<string, Map<string, number>>();
   readonly #namesByLowerCase = new Map<string, Set<string>>();
   readonly #nodes = new Map<Subject, OpenNode>();
   /** Contains existing nodes only. */
@@ -87,13 +90,13 @@ export class ConsulCatalog {
     for (const name of changed) {
       subjects.add(serviceSubject(name));
       const now = this.#view.allInstances(name);
-      if (this.#takeTags(name, now)) subjects.add("services");
-      const hostsBefore = byHost(this.#instances.get(name) ?? []);
-      const hostsNow = byHost(now);
-      for (const host of new Set([...hostsBefore.keys(), ...hostsNow.keys()])) {
+      const difference = differenceOf(this.#instances.get(name) ?? [], now);
+      if (this.#takeTags(name, now, difference)) subjects.add("services");
+      const hosts = changedHosts(difference);
+      const hostsNow = byHost(now.filter(({ host }) => hosts.has(host)));
+      for (const host of hosts) {
         const subject = nodeSubject(host);
         const here = hostsNow.get(host) ?? [];
-        if (versionsOf(hostsBefore.get(host) ?? []) === versionsOf(here)) continue;
         subjects.add(subject);
         if (this.#takeNode(subject, host, name, here)) subjects.add("nodes");
         if (this.#nodes.has(subject)) this.#nodeIndexes.set(subject, index);
@@ -108,20 +111,34 @@ export class ConsulCatalog {
   }
 
   /** Updates a service's tags. Returns whether the service list or the tags changed. */
-  #takeTags(name: string, instances: readonly Instance[]): boolean {
+  #takeTags(name: string, instances: readonly Instance[], { removed, added }: InstanceDifference): boolean {
     const before = this.#tags.get(name);
     const lowerCase = name.toLowerCase();
     const names = this.#namesByLowerCase.get(lowerCase) ?? new Set();
     if (instances.length === 0) {
       this.#tags.delete(name);
+      this.#tagCounts.delete(name);
       names.delete(name);
       if (names.size === 0) this.#namesByLowerCase.delete(lowerCase);
       return before !== undefined;
     }
-    const tags = [...new Set(instances.flatMap((instance) => instance.tags))].sort();
-    this.#tags.set(name, tags);
+    const counts = this.#tagCounts.get(name) ?? new Map<string, number>();
+    this.#tagCounts.set(name, counts);
+    let isChanged = before === undefined;
+    // Additions come first, so that the count of a tag that an updated instance keeps does not reach 0.
+    for (const tag of added.flatMap(({ tags }) => tags)) {
+      isChanged ||= !counts.has(tag);
+      counts.set(tag, (counts.get(tag) ?? 0) + 1);
+    }
+    for (const tag of removed.flatMap(({ tags }) => tags)) {
+      const count = counts.get(tag)! - 1;
+      isChanged ||= count === 0;
+      if (count === 0) counts.delete(tag);
+      else counts.set(tag, count);
+    }
+    if (isChanged) this.#tags.set(name, [...counts.keys()].sort());
     this.#namesByLowerCase.set(lowerCase, names.add(name));
-    return JSON.stringify(before) !== JSON.stringify(tags);
+    return isChanged;
   }
 
   /** Updates a node. Returns whether the node list changed. */
@@ -139,6 +156,13 @@ export class ConsulCatalog {
 }
 
 const byHost = (instances: readonly Instance[]): InstancesByName => Map.groupBy(instances, ({ host }) => host);
+
+/** Returns the hosts on which an instance was added, removed or given a new version. */
+function changedHosts({ removed, added }: InstanceDifference): ReadonlySet<string> {
+  const [before, after] = [byHost(removed), byHost(added)];
+  const isChanged = (host: string): boolean => versionsOf(before.get(host) ?? []) !== versionsOf(after.get(host) ?? []);
+  return new Set([...new Set([...before.keys(), ...after.keys()])].filter(isChanged));
+}
 
 const versionsOf = (instances: readonly Instance[]): string =>
   instances.map(({ id, revision, weight }) => `${revision} ${weight} ${id}`).join("\n");

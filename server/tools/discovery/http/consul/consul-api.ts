@@ -151,7 +151,7 @@ export class ConsulApi {
       const staleForMs = checkedStaleForMs();
       const parameters = new URLSearchParams([...query].filter(([parameter]) => !uncachedParameters.has(parameter)));
       return {
-        ...json(recent.find(`${path} ${name} ${parameters}`, () => formatJson(reading.read(), query))),
+        ...json(recent.find(`${path} ${name} ${parameters}`, reading.read)),
         headers: {
           "X-Consul-Index": String(BigInt(this.#catalog.indexOf(reading.subject))),
           "X-Consul-Effective-Consistency": consistencyOf(query, staleForMs),

@@ -3,18 +3,19 @@ import type { Clock } from "../../../../lib/clock.ts";
 import type { Instance } from "../../instance.ts";
 import type { RegistryView } from "../../registry-view.ts";
 import { isEnabled } from "../request.ts";
-import { HttpError } from "../response.ts";
+import { formatJson, HttpError } from "../response.ts";
 import { hasTags } from "../selection.ts";
 import { type ConsulCatalog, nodeSubject, type Subject, serviceSubject } from "./catalog.ts";
 import { type Filter, parseFilter } from "./filter.ts";
+import { type Listed, RecordCache } from "./record-cache.ts";
 import { catalogRecord, checkRecords, consulIdOf, healthRecord, nodeRecord, serviceRecord } from "./records.ts";
 import { withAllSelectors } from "./selectors.ts";
 
-export interface Reading<Body = unknown> {
+export interface Reading {
   /** The response changes only when this subject does. */
   readonly subject: Subject;
-  /** Builds the response from the current state. */
-  readonly read: () => Body;
+  /** Builds the response body from the current state. */
+  readonly read: () => string;
 }
 
 export interface ReadingsOptions {
@@ -22,12 +23,6 @@ export interface ReadingsOptions {
   readonly catalog: ConsulCatalog;
   readonly datacenter: string;
   readonly clock: Clock;
-}
-
-interface Listed {
-  readonly instance: Instance;
-  /** Set if the instance has expired and is listed only because of self-preservation. */
-  readonly preservedSince: Date | undefined;
 }
 
 /** A minimal instance, from which the sample records for filter validation are built. */
@@ -58,17 +53,19 @@ export class Readings {
   readonly #catalog: ConsulCatalog;
   readonly #datacenter: string;
   readonly #clock: Clock;
+  readonly #records: RecordCache;
 
   constructor({ view, catalog, datacenter, clock }: ReadingsOptions) {
     this.#view = view;
     this.#catalog = catalog;
     this.#datacenter = datacenter;
     this.#clock = clock;
+    this.#records = new RecordCache(view);
   }
 
   services(_: string, query: URLSearchParams): Reading {
     if (!query.has("filter") && !query.has("node-meta")) {
-      return { subject: "services", read: () => Object.fromEntries(this.#catalog.services) };
+      return { subject: "services", read: () => formatJson(Object.fromEntries(this.#catalog.services), query) };
     }
     const toRecord = (instance: Instance) => catalogRecord(instance, this.#view, this.#datacenter);
     const passes = filterOf(query, toRecord(sampleInstance));
@@ -81,23 +78,27 @@ export class Readings {
       }
       return Object.fromEntries([...tags].map(([name, found]) => [name, [...found].sort()]));
     };
-    return { subject: "health", read };
+    return { subject: "health", read: () => formatJson(read(), query) };
   }
 
   serviceInstances(name: string, query: URLSearchParams): Reading {
-    return this.#ofService(name, query, ({ instance }) => [catalogRecord(instance, this.#view, this.#datacenter)]);
+    return this.#ofService("catalog", name, query, ({ instance }) => [
+      catalogRecord(instance, this.#view, this.#datacenter),
+    ]);
   }
 
   health(name: string, query: URLSearchParams): Reading {
     const isPassingOnly = isEnabled(query, "passing");
-    return this.#ofService(name, query, ({ instance, preservedSince }) => {
+    return this.#ofService(isPassingOnly ? "passing" : "health", name, query, ({ instance, preservedSince }) => {
       const record = healthRecord(instance, preservedSince, this.#view, this.#datacenter);
       return isPassingOnly && record.Checks.some(({ Status }) => Status !== "passing") ? [] : [record];
     });
   }
 
   checks(name: string, query: URLSearchParams): Reading {
-    return this.#ofService(name, query, ({ instance, preservedSince }) => checkRecords(instance, preservedSince));
+    return this.#ofService("checks", name, query, ({ instance, preservedSince }) =>
+      checkRecords(instance, preservedSince),
+    );
   }
 
   state(state: string, query: URLSearchParams): Reading {
@@ -105,11 +106,11 @@ export class Readings {
       throw new HttpError(400, "Invalid state: expected any, passing, warning or critical");
     }
     const passes = filterOf(query, checkRecords(sampleInstance, undefined)[0]!);
-    const read = (): object =>
-      this.#view.allNames
-        .flatMap((name) => this.#instances(name, query))
-        .flatMap(({ instance, preservedSince }) => checkRecords(instance, preservedSince))
-        .filter((check) => (state === "any" || check.Status === state) && passes(check));
+    const recordsOf = ({ instance, preservedSince }: Listed): readonly object[] =>
+      checkRecords(instance, preservedSince).filter(
+        (check) => (state === "any" || check.Status === state) && passes(check),
+      );
+    const read = (): string => this.#format(`state-${state}`, this.#view.allNames, query, recordsOf);
     return { subject: "health", read };
   }
 
@@ -120,7 +121,7 @@ export class Readings {
         .filter(({ zone }) => hasNodeMeta(zone, query))
         .map((node) => nodeRecord(node, this.#datacenter))
         .filter(passes);
-    return { subject: "nodes", read };
+    return { subject: "nodes", read: () => formatJson(read(), query) };
   }
 
   nodeChecks(name: string, query: URLSearchParams): Reading {
@@ -131,13 +132,28 @@ export class Readings {
         .filter(({ instance }) => instance.host.toLowerCase() === name.toLowerCase())
         .flatMap(({ instance, preservedSince }) => checkRecords(instance, preservedSince))
         .filter(passes);
-    return { subject: "health", read };
+    return { subject: "health", read: () => formatJson(read(), query) };
   }
 
   /** `self` is the name of this server's own node, which exists even without instances. */
-  node(name: string, query: URLSearchParams, self: string): Reading<{ Node: object; Services: object } | null> {
+  node(name: string, query: URLSearchParams, self: string): Reading {
+    const read = this.#nodeReader(name, query, self);
+    return { subject: nodeSubject(name), read: () => formatJson(read(), query) };
+  }
+
+  /** Like {@link node}, with the services as an array. */
+  nodeServices(name: string, query: URLSearchParams, self: string): Reading {
+    const readNode = this.#nodeReader(name, query, self);
+    const read = (): string => {
+      const found = readNode();
+      return formatJson({ Node: found?.Node ?? null, Services: found && Object.values(found.Services) }, query);
+    };
+    return { subject: nodeSubject(name), read };
+  }
+
+  #nodeReader(name: string, query: URLSearchParams, self: string): () => { Node: object; Services: object } | null {
     const passes = filterOf(query, serviceRecord(sampleInstance, this.#view));
-    const read = () => {
+    return () => {
       const empty = { name, zone: undefined, services: new Map<string, readonly Instance[]>() };
       const node = this.#catalog.node(name) ?? (name === self ? empty : undefined);
       if (node === undefined) return null;
@@ -154,28 +170,29 @@ export class Readings {
         Services: Object.fromEntries(instances.map((one) => [keyOf(one), serviceRecord(one, this.#view)])),
       };
     };
-    return { subject: nodeSubject(name), read };
   }
 
-  /** Like {@link node}, with the services as an array. */
-  nodeServices(name: string, query: URLSearchParams, self: string): Reading {
-    const node = this.node(name, query, self);
-    const read = (): object => {
-      const found = node.read();
-      return { Node: found?.Node ?? null, Services: found && Object.values(found.Services) };
-    };
-    return { subject: node.subject, read };
-  }
-
-  #ofService(name: string, query: URLSearchParams, toRecords: (listed: Listed) => readonly object[]): Reading {
+  #ofService(
+    kind: string,
+    name: string,
+    query: URLSearchParams,
+    toRecords: (listed: Listed) => readonly object[],
+  ): Reading {
     const passes = filterOf(query, toRecords({ instance: sampleInstance, preservedSince: undefined })[0]!);
-    const read = (): object =>
-      this.#catalog
-        .namesLike(name)
-        .flatMap((one) => this.#instances(one, query))
-        .flatMap(toRecords)
-        .filter(passes);
+    const read = (): string =>
+      this.#format(kind, this.#catalog.namesLike(name), query, (listed) => toRecords(listed).filter(passes));
     return { subject: serviceSubject(name), read };
+  }
+
+  /** Lists the records of the services' instances. `kind` and the query's filter must determine `recordsOf`. */
+  #format(
+    kind: string,
+    services: readonly string[],
+    query: URLSearchParams,
+    recordsOf: (listed: Listed) => readonly object[],
+  ): string {
+    const instances = services.flatMap((name) => this.#instances(name, query));
+    return this.#records.format(instances, { key: `${kind} ${query.get("filter") ?? ""}`, recordsOf }, query);
   }
 
   #instances(name: string, query: URLSearchParams): readonly Listed[] {

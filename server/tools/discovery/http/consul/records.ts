@@ -33,7 +33,8 @@ export interface CheckRecord extends Indexes {
 /** The conversion of weights for each list of instances. A service gets a new list with every change. */
 const weightConversions = new WeakMap<readonly Instance[], (instance: Instance) => number>();
 
-function weightOf(instance: Instance, view: RegistryView): number {
+/** Returns the integer weight, which is the only field of a record that depends on the other instances. */
+export function weightOf(instance: Instance, view: RegistryView): number {
   const instances = view.allInstances(instance.service);
   const convert = weightConversions.get(instances) ?? integerWeights(instances, 1);
   weightConversions.set(instances, convert);

@@ -1,6 +1,7 @@
 // Finds the instances that were registered through the Consul API. Heartbeats and deregistrations carry only an ID,
 // without the service name.
 import type { Instance } from "../../instance.ts";
+import { differenceOf } from "../../instance-difference.ts";
 import type { RegistryView } from "../../registry-view.ts";
 import type { Origin } from "./origin.ts";
 
@@ -61,14 +62,15 @@ export class RegistrationIndex {
     for (const name of names) {
       const before = this.#byService.get(name) ?? [];
       const after = this.#view.allInstances(name).filter(({ consul }) => consul !== undefined);
-      for (const instance of before) {
+      const { removed, added } = differenceOf(before, after);
+      for (const instance of removed) {
         for (const key of keysOf(instance)) {
           const instances = this.#byKey.get(key)!;
           instances.delete(instance);
           if (instances.size === 0) this.#byKey.delete(key);
         }
       }
-      for (const instance of after) {
+      for (const instance of added) {
         for (const key of keysOf(instance)) this.#byKey.set(key, (this.#byKey.get(key) ?? new Set()).add(instance));
       }
       this.#size += after.length - before.length;
