@@ -106,15 +106,13 @@ export class SharedValue<T = string> {
 
   #update(change: (stored: Stored) => Promise<T>, options: CallOptions): Promise<ValueSnapshot<T>> {
     return this.#value.withDeadline(options, async (deadline) => {
-      for (;;) {
-        const stored = await this.#value.read(deadline);
-        const modRevision = stored?.modRevision ?? 0n;
-        const value = await change(stored);
+      let value!: T;
+      const modRevision = await this.#value.update(async (stored) => {
+        value = await change(stored);
         const encoded = encodeValue(this.#codec, value, this.name);
-        const isStored = stored !== undefined && Buffer.compare(encoded, stored.value) === 0;
-        const changed = isStored ? modRevision : await this.#replace(modRevision, encoded, deadline);
-        if (changed !== undefined) return { value, modRevision: changed };
-      }
+        return stored !== undefined && Buffer.compare(encoded, stored.value) === 0 ? undefined : encoded;
+      }, deadline);
+      return { value, modRevision };
     });
   }
 
@@ -133,7 +131,9 @@ export class SharedValue<T = string> {
 
   async #read(stored: Stored): Promise<ValueSnapshot<T>> {
     if (stored === undefined) return { value: undefined, modRevision: 0n };
-    return { value: await decodeValue(this.#codec, stored.value, this.name), modRevision: stored.modRevision };
+    // Concurrent calls share the bytes, and a codec may hand them to the application.
+    const bytes = Uint8Array.from(stored.value);
+    return { value: await decodeValue(this.#codec, bytes, this.name), modRevision: stored.modRevision };
   }
 
   /** Returns the revision of the write, or `undefined` if the key has changed. */
