@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import { join } from "node:path";
 import { freePorts } from "../../support/free-ports.ts";
 import { launchNode } from "../../support/process.ts";
+import { waitFor } from "../../support/wait.ts";
 import { range, times } from "../lib/repeat.ts";
 import { type Bench, uniqueName } from "./bench.ts";
 
@@ -130,7 +131,9 @@ export const registryOf = (bench: Bench): Promise<{ url: string; dnsPort: number
     const addresses = [`--http-addr=127.0.0.1:${httpPort}`, `--dns-addr=127.0.0.1:${dnsPort}`];
     const features = ["--domain=consul", "--consul-kv-prefix=*", "--consul-register", "--check-allow=none"];
     await startSidecar(bench, ["registry", "serve", ...addresses, ...features], "HTTP API listening");
-    return { url: `http://127.0.0.1:${httpPort}`, dnsPort: dnsPort! };
+    const url = `http://127.0.0.1:${httpPort}`;
+    await waitFor("the registry server has loaded its list", async () => (await fetch(`${url}/ready`)).ok);
+    return { url, dnsPort: dnsPort! };
   });
 
 /** Returns the URL of the console's API. */
