@@ -117,7 +117,7 @@ export class Catalog
 
   /** @internal Returns the records of the persistent instances of a service. */
   persistent(service: string): readonly PersistentEntry[] {
-    return this.#entriesOf(service).filter((entry) => entry.type === "instances");
+    return this.#instances.get(service)?.persistent ?? [];
   }
 
   #entriesOf(service: string): readonly RegistryEntry[] {

@@ -2,7 +2,7 @@
 // affect each other's items, so after a change only that group is derived again, and all other items keep their identity.
 
 import { instancePrefix, type LocatedScope, placeKeyOf } from "../records/endpoint-record.ts";
-import type { RegistryEntry } from "../records/registry-entry.ts";
+import type { PersistentEntry, RegistryEntry } from "../records/registry-entry.ts";
 import { type ServiceEndpoint, toEndpoint } from "./endpoint.ts";
 import {
   type MergedInstance,
@@ -48,6 +48,7 @@ export class ServiceEntries {
   readonly #groups = new Map<string, Map<string, RegistryEntry>>();
   /** These affect all groups, but only by whether there is one. */
   readonly #checkers = new Map<string, RegistryEntry>();
+  readonly #persistent = new Map<string, PersistentEntry>();
   /** Only lists that have been read are maintained. */
   readonly #lists = new Map<keyof Lists, DerivedList>();
 
@@ -65,6 +66,11 @@ export class ServiceEntries {
   get hasInstance(): boolean {
     for (const { type } of this.entries()) if (type !== "checkers" && type !== "heartbeats") return true;
     return false;
+  }
+
+  /** The records of the persistent instances. Health checkers read them after every change of any instance. */
+  get persistent(): readonly PersistentEntry[] {
+    return [...this.#persistent.values()];
   }
 
   *entries(): Generator<RegistryEntry> {
@@ -85,6 +91,8 @@ export class ServiceEntries {
     const wasEmpty = group.size === 0;
     if (isPresent) group.set(entry.key, entry);
     else group.delete(entry.key);
+    if (isPresent && entry.type === "instances") this.#persistent.set(entry.key, entry);
+    else this.#persistent.delete(entry.key);
     if (name === undefined) {
       if (wasEmpty || group.size === 0) this.#lists.clear();
       return;
