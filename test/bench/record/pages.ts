@@ -143,7 +143,7 @@ function jobsTable(results: Results): string {
     const figures = jobSystems.map((name) => (isSupported(row, name) ? medianOf(results, row.name, name) : undefined));
     const best = (row.isRate ? Math.max : Math.min)(...figures.filter((figure) => figure !== undefined));
     const cellOf = (figure: number | undefined): string => {
-      if (figure === undefined) return "cannot wait";
+      if (figure === undefined) return "`etcd3` cannot wait";
       const text = figure < 10 ? figure.toFixed(1) : formatCount(figure);
       return figure === best ? `**${text}**` : text;
     };
