@@ -12,6 +12,7 @@ import { RunMonitor } from "../../internal/run-monitor.ts";
 import { isFull, isRetryable, pendingWriteError, retry, WaitDeadline } from "../../internal/waiting.ts";
 import { follow } from "../../internal/watch-changes.ts";
 import type { Session } from "../../session/session.ts";
+import { ClaimOrder, type Completion } from "./claim-order.ts";
 import { cleanUpSoon, countTakers } from "./cleanup.ts";
 import type { QueueContext } from "./context.ts";
 import { type Candidate, Finder, type SearchResult } from "./finder.ts";
@@ -56,6 +57,7 @@ export class Fetcher {
   readonly #readAhead: ReadAhead;
   readonly #jointCommits: JointCommits;
   readonly #suspectSlot: SuspectSlot;
+  readonly #claimOrder = new ClaimOrder();
   readonly #takers = new Set<Taker>();
   /** Claims in flight, until their items are delivered or released. */
   readonly #claiming = new Set<Promise<unknown>>();
@@ -128,15 +130,12 @@ export class Fetcher {
     if (this.#readAhead.isLow) this.#notify();
     const pending = this.#prepare(item, item.ifNext, item.layout, session);
     const { promise: acknowledged, resolve } = Promise.withResolvers<void>();
-    const onTurn = (claim: Claim | undefined): void => {
+    const onTurn = (isDelivered: boolean): void => {
       this.#promised -= 1;
-      if (claim === undefined) this.#notify();
+      if (!isDelivered) this.#notify();
     };
-    this.#deliverInTurn(
-      item,
-      acknowledged.then(() => pending.complete()),
-      onTurn,
-    ).catch((error) => {
+    const attempt = acknowledged.then(() => pending.attempt());
+    this.#deliverInTurn(pending, attempt, onTurn).catch((error) => {
       const text = `failed to claim item ${item.record.id} of queue ${this.#context.name}: ${reasonOf(error)}`;
       // The worker reports a lost session with its own item.
       if (session.lost === undefined) this.#context.warn(text, error);
@@ -369,7 +368,8 @@ export class Fetcher {
   async #claimAll(candidates: readonly (Candidate | NextItem)[], layout: QueueLayout, session: Session): Promise<void> {
     const deliveries = candidates.map((candidate) => {
       const ifNext = "ifNext" in candidate ? candidate.ifNext : [];
-      return this.#deliverInTurn(candidate, this.#prepare(candidate, ifNext, layout, session).complete());
+      const pending = this.#prepare(candidate, ifNext, layout, session);
+      return this.#deliverInTurn(pending, pending.attempt());
     });
     // Deliver the successful claims before handling any errors.
     const results = await Promise.allSettled(deliveries);
@@ -380,8 +380,11 @@ export class Fetcher {
   }
 
   /** Skips an item that can never be claimed, so that it does not block the queue. Rethrows all other errors. */
-  #skip({ kv }: Candidate, error: unknown): void {
+  #skip(candidate: Candidate, error: unknown): void {
     if (!(error instanceof QuorateError) || error.code !== "INVALID_ARGUMENT") throw error;
+    // Its further conditions may exceed a limit of the cluster. The next search claims the item without them.
+    if ("ifNext" in candidate) return;
+    const { kv } = candidate;
     this.#finder.skip(kv);
     const text = `skipping item ${kv.key} of queue ${this.#context.name}: ${error.message}`;
     this.#context.warn(text, error);
@@ -395,19 +398,19 @@ export class Fetcher {
 
   /** Delivers the item after those that were claimed before it. Rejects if its claim does. */
   async #deliverInTurn(
-    candidate: Candidate,
-    claiming: Promise<Claim | undefined>,
-    onTurn?: (claim: Claim | undefined) => void,
+    pending: PendingClaim,
+    attempt: Promise<void>,
+    onTurn?: (isDelivered: boolean) => void,
   ): Promise<void> {
-    const onEnd = (claim: Claim | undefined): Claim | undefined => {
-      this.#readAhead.onClaimEnd(candidate, claim !== undefined);
-      return claim;
-    };
-    const ended = claiming.then(onEnd, () => onEnd(undefined));
+    // A failure empties the read-ahead, so the next claim needs a search, which waits for all that are in flight.
+    const onEnd = (): void => this.#readAhead.onClaimEnd(pending.candidate, pending.state === "claimed");
+    const claiming = this.#claimOrder.complete(pending, attempt.finally(onEnd));
+    const ended = claiming.catch(() => undefined);
     const turn = this.#lastTurn.then(() => ended);
-    const delivering = turn.then((claim) => {
-      onTurn?.(claim);
-      return claim && this.#deliver(claim);
+    const delivering = turn.then((completion) => {
+      this.#claimOrder.remove(pending);
+      onTurn?.(completion?.isNext === true);
+      return completion && this.#deliver(completion);
     });
     this.#lastTurn = turn.then(() => undefined);
     this.#claiming.add(delivering);
@@ -448,10 +451,10 @@ export class Fetcher {
     });
   }
 
-  /** Passes a claim to the first taker, or releases the item if all takers have left. */
-  async #deliver(claim: Claim): Promise<void> {
+  /** Passes a claim to the first taker, or releases the item if it is not next or all takers have left. */
+  async #deliver({ claim, isNext }: Completion): Promise<void> {
     const [taker] = this.#takers;
-    if (taker === undefined) return new QueueItem(this.#context, claim, undefined).abandon();
+    if (!isNext || taker === undefined) return new QueueItem(this.#context, claim, undefined).abandon();
     this.#remove(taker);
     taker.resolve(claim);
   }

@@ -84,7 +84,7 @@ export class QueueItem<T = string> implements AsyncDisposable {
   readonly priority: number;
   /** Delivery number, starting at 1. Deliveries that ended with {@link release} are not counted. */
   readonly attempt: number;
-  /** Fencing token for writes to external resources. Increases with every delivery of the item. */
+  /** Fencing token for writes to external resources. Increases with every delivery of the item. Other items can have the same. */
   readonly token: bigint;
   readonly #context: QueueContext;
   readonly #claim: Claim;

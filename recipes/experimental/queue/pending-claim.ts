@@ -8,7 +8,7 @@ import { retryInSession } from "../../ownership/session-retry.ts";
 import type { Session } from "../../session/session.ts";
 import type { QueueContext } from "./context.ts";
 import type { Candidate } from "./finder.ts";
-import { type Claim, QueueItem } from "./item.ts";
+import type { Claim } from "./item.ts";
 import { type QueueLayout, recordText } from "./layout.ts";
 
 export interface ClaimOptions {
@@ -25,26 +25,27 @@ export interface ClaimOptions {
 type Outcome = bigint | "notApplied" | "unknown";
 
 export class PendingClaim {
+  readonly candidate: Candidate;
   /** Hold while the item is available. */
   readonly conditions: readonly Compare[];
   /** Hold while an item that was read ahead is next. They can become true again. */
   readonly ifNext: readonly Compare[];
   readonly writes: readonly Op<unknown>[];
   readonly #context: QueueContext;
-  readonly #candidate: Candidate;
   readonly #options: ClaimOptions;
   readonly #claimKey: string;
   /** Identifies the consumer, and identifies our own claim after a lost response. */
   readonly #mark: string;
   /** Of the joint commit, or `unknown` after any request without a response. */
   #outcome: Outcome | undefined;
+  #claim: Claim | undefined;
 
   constructor(context: QueueContext, candidate: Candidate, ifNext: readonly Compare[], options: ClaimOptions) {
     const { kv, record } = candidate;
     const { layout, session, hasMarker, runTimeoutMs } = options;
     const text = recordText(record);
     this.#context = context;
-    this.#candidate = candidate;
+    this.candidate = candidate;
     this.#options = options;
     this.#claimKey = layout.claims + text;
     this.#mark = describeHolder(session.client, uniquePart(session.client, session.id), { runTimeoutMs });
@@ -61,26 +62,34 @@ export class PendingClaim {
     this.#outcome = outcome;
   }
 
-  /**
-   * Sends the claim, unless its outcome is known. Returns `undefined` if another consumer claimed the item first, or it is
-   * no longer next. Waits for the outcome as long as the session lives, even if the queue is closed, so that no claimed
-   * item goes unnoticed.
-   */
-  async complete(): Promise<Claim | undefined> {
-    let token = typeof this.#outcome === "bigint" ? this.#outcome : undefined;
-    try {
-      if (token === undefined && this.#outcome !== "notApplied") token = await this.#send(this.ifNext);
-      if (token === undefined && this.#outcome === "unknown" && this.ifNext.length > 0) await this.#fenceOff();
-      return token === undefined ? undefined : this.#toClaim(token);
-    } finally {
-      if (token === undefined) this.#options.end();
-    }
+  /** `unknown` means that a late request may still claim the item. */
+  get state(): "claimed" | "unknown" | "notClaimed" {
+    if (this.#claim !== undefined) return "claimed";
+    return this.#outcome === "unknown" ? "unknown" : "notClaimed";
   }
 
-  /** A late request could claim the item once it is next again. Moving the item prevents that, and keeps its place. */
-  async #fenceOff(): Promise<void> {
-    const token = await this.#send([]);
-    if (token !== undefined) await new QueueItem(this.#context, this.#toClaim(token), undefined).abandon();
+  /** `undefined` if another consumer claimed the item first, or it is no longer next. */
+  get claim(): Claim | undefined {
+    return this.#claim;
+  }
+
+  /**
+   * Sends the claim, unless its outcome is known. Waits for the outcome as long as the session lives, even if the queue is
+   * closed, so that no claimed item goes unnoticed.
+   */
+  async attempt(): Promise<void> {
+    if (typeof this.#outcome === "bigint") this.#onToken(this.#outcome);
+    else if (this.#outcome !== "notApplied") this.#onToken(await this.#send(this.ifNext));
+  }
+
+  /** Like {@link attempt}, whether or not the item is next. */
+  async claimAnyway(): Promise<void> {
+    this.#onToken(await this.#send([]));
+  }
+
+  /** Reports that no further request is sent. */
+  end(): void {
+    if (this.#claim === undefined) this.#options.end();
   }
 
   /** Returns the token, if the item is ours. */
@@ -102,9 +111,10 @@ export class PendingClaim {
     return undefined;
   }
 
-  #toClaim(token: bigint): Claim {
-    const { kv, record } = this.#candidate;
+  #onToken(token: bigint | undefined): void {
+    if (token === undefined) return;
+    const { kv, record } = this.candidate;
     const { layout, session, end } = this.#options;
-    return { record, value: kv.value, layout, session, token, end };
+    this.#claim = { record, value: kv.value, layout, session, token, end };
   }
 }

@@ -111,8 +111,11 @@ export class ReadAhead {
     this.onSearch(result);
     const { backlog } = result;
     const items = backlog === undefined ? [] : toNextItems(layout, backlog, startMs);
+    const isProvided = ({ kv }: Candidate): boolean => provided.has(versionOf(kv));
+    // An item has moved ahead of one whose claim is in flight, so that claim fails.
+    if (!items.slice(0, items.findLastIndex(isProvided) + 1).every(isProvided)) return this.clear();
     const expiresAtMs = Math.min(startMs + maxAgeMs, backlog?.nextDueMs ?? 0);
-    this.#page = { items: items.filter(({ kv }) => !provided.has(versionOf(kv))), expiresAtMs, used: 0 };
+    this.#page = { items: items.filter((item) => !isProvided(item)), expiresAtMs, used: 0 };
     // Otherwise the same read would be repeated at once.
     if (this.isLow) this.#hasMore = false;
   }

@@ -5,7 +5,7 @@ import { openSession, Queue } from "../../../../recipes/index.ts";
 import type { Client } from "../../../../sdk/index.ts";
 import { createRandom } from "../../../../server/lib/random.ts";
 import { searchSeed } from "../../../support/seed.ts";
-import { simulate } from "../../../support/simulation.ts";
+import { type Simulation, simulate } from "../../../support/simulation.ts";
 import { sleep, waitFor } from "../../../support/wait.ts";
 import { assertDelivers, emptyCounts } from "./queue-support.ts";
 
@@ -182,4 +182,105 @@ simulate("competing consumers deliver each item once", async (world) => {
       .map(String),
     numbered(600),
   );
+});
+
+/** A consumer of a backlog whose workers all wait in their handlers, with the next items read ahead. */
+async function holdWorkers(world: Simulation, concurrency: number) {
+  const { client, faults } = await world.start();
+  const other = new Queue(await world.connect(), "jobs");
+  const ids = numbered(200);
+  for (const id of ids) await other.add(id, { id });
+  const seen: string[] = [];
+  const gates: (() => void)[] = [];
+  const handle = async ({ id }: { readonly id: string }): Promise<void> => {
+    if (seen.push(id) > 60 && gates.length < concurrency) await new Promise<void>((resolve) => gates.push(resolve));
+  };
+  const consumer = new Queue(client, "jobs").consume(handle, { concurrency });
+  await waitFor("all workers wait", () => gates.length === concurrency);
+  const drain = async (count: number): Promise<readonly string[]> => {
+    await waitFor("all are delivered", () => seen.length >= count, 600_000);
+    await consumer.close();
+    assert.deepEqual(await other.inspect(), emptyCounts);
+    return seen;
+  };
+  return { other, faults, ids, gates, drain, next: seen.length };
+}
+
+simulate("a canceled item does not let later items overtake those that were claimed with it", async (world) => {
+  const { other, ids, gates, drain, next } = await holdWorkers(world, 20);
+  assert.equal(await other.cancel(ids[next]!), "canceled");
+  for (const open of gates) open();
+  assert.deepEqual(await drain(199), ids.toSpliced(next, 1));
+});
+
+for (const isLost of [false, true]) {
+  simulate(`an urgent item does not reorder others around a ${isLost ? "lost" : "slow"} claim`, async (world) => {
+    const { other, faults, ids, gates, drain } = await holdWorkers(world, 2);
+    const held = faults.holdRequest("KV/Txn");
+    gates[0]!();
+    await held.reached;
+    gates[1]!();
+    await sleep(50);
+    await other.add("urgent", { id: "urgent", priority: 1 });
+    if (isLost) held.drop();
+    else await held.release();
+    assert.deepEqual(
+      (await drain(201)).filter((id) => id !== "urgent"),
+      ids,
+    );
+  });
+}
+
+simulate("an item that is fenced off after a lost claim does not overtake an earlier one", async (world) => {
+  const { other, faults, ids, gates, drain, next } = await holdWorkers(world, 2);
+  await other.add("urgent", { id: "urgent", priority: 1 });
+  const slow = faults.holdRequest("KV/Txn");
+  gates[0]!();
+  await slow.reached;
+  const lost = faults.holdRequest("KV/Txn");
+  gates[1]!();
+  await lost.reached;
+  lost.drop();
+  await slow.release();
+  assert.deepEqual(await drain(201), ids.toSpliced(next, 0, "urgent"));
+});
+
+simulate("many workers get each priority in order, whatever is added, canceled, delayed and lost", async (world) => {
+  const random = createRandom(searchSeed());
+  const { client, faults } = await world.start();
+  const other = new Queue(await world.connect(), "jobs");
+  const ids = numbered(500);
+  for (const id of ids) await other.add(id, { id });
+  const maxClaims = await followClaims(client);
+  const [seen, urgent, canceled]: [string[], string[], string[]] = [[], [], []];
+  const actions = [
+    async () => {
+      const id = String(seen.length - urgent.length + Math.floor(random.next() * 40));
+      if ((await other.cancel(id)) === "canceled") canceled.push(id);
+    },
+    async () => urgent.push((await other.add("urgent", { priority: 1 })).id),
+    async () => {
+      const held = faults.holdRequest("KV/Txn");
+      await held.reached;
+      if (random.next() < 0.5) held.drop();
+      await sleep(random.next() * 30);
+      await held.release();
+    },
+  ];
+  const handle = async ({ id }: { readonly id: string }): Promise<void> => {
+    seen.push(id);
+    await sleep(Math.floor(random.next() * 3));
+  };
+  const consumer = new Queue(client, "jobs").consume(handle, { concurrency: 24 });
+  while (seen.length < 400) {
+    await sleep(random.next() * 20);
+    await Promise.all(actions.filter(() => random.next() < 0.4).map((act) => act()));
+  }
+  const count = ids.length + urgent.length - canceled.length;
+  await waitFor("all are delivered", () => seen.length >= count, 600_000);
+  await consumer.close();
+  const expected = [urgent, ids.filter((id) => !canceled.includes(id))];
+  assert.deepEqual([seen.filter((id) => urgent.includes(id)), seen.filter((id) => !urgent.includes(id))], expected);
+  assert(maxClaims() <= 24, `${maxClaims()} claims at once`);
+  assert.deepEqual(await other.inspect(), emptyCounts);
 });
