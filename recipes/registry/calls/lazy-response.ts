@@ -70,6 +70,8 @@ export class LazyResponse {
     this.#delegate = delegate;
     this.#headers = headers;
     this.#body = body;
+    // Otherwise `structuredClone` and `postMessage` would copy it as an empty object.
+    process.getBuiltinModule("node:worker_threads").markAsUncloneable(this);
   }
 
   get type(): Response["type"] {

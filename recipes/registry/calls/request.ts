@@ -11,8 +11,9 @@ export interface ParsedRequest {
   readonly redirect: Request["redirect"];
   /** The caller's own signal. That of a `Request` stops following it once the object is garbage collected. */
   readonly signal: AbortSignal | undefined;
-  /** Set unless the arguments are plain. It has taken over their body. */
-  readonly standard?: Request;
+  readonly integrity: string;
+  /** The arguments cannot be interpreted again, because a body or an iterator of headers is read only once. */
+  toStandard(): Request;
 }
 
 /** `Request` does not know the last three. */
@@ -43,22 +44,25 @@ function parsePlain(input: string | URL | Request, init: RequestInit): ParsedReq
   if (signal !== null && !(signal instanceof AbortSignal)) return undefined;
   const url = URL.parse(String(input));
   if (url === null) return undefined;
-  const headers = given === undefined ? {} : Object.fromEntries(new Headers(given));
+  const list = given === undefined ? [] : new Headers(given);
+  const headers = Object.fromEntries(list);
   if (body !== null) headers["content-type"] ??= "text/plain;charset=UTF-8";
   const bytes = body === null ? undefined : Buffer.from(body);
-  return { url, method, headers, body: bytes, redirect, signal: signal ?? undefined };
+  const toStandard = (): Request => new Request(url, { ...init, headers: list });
+  return { url, method, headers, body: bytes, redirect, signal: signal ?? undefined, integrity: "", toStandard };
 }
 
 function parseStandard(input: string | URL | Request, init: RequestInit | undefined): ParsedRequest {
   const standard = new Request(input, init);
-  const { url, method, body, redirect } = standard;
+  const { url, method, body, redirect, integrity } = standard;
   const signal = (init?.signal === undefined ? (input as Partial<Request>).signal : init.signal) ?? undefined;
   const headers = {
     ...cacheHeaders[(standard as { cache?: string }).cache ?? ""],
     ...Object.fromEntries(standard.headers),
   };
   if (init?.body instanceof Blob) headers["content-length"] = String(init.body.size);
-  return { url: new URL(url), method, headers, body: body ?? undefined, redirect, signal, standard };
+  const toStandard = (): Request => standard;
+  return { url: new URL(url), method, headers, body: body ?? undefined, redirect, signal, integrity, toStandard };
 }
 
 /** Rejects what `Request` would, whose error quotes the URL with its password. */

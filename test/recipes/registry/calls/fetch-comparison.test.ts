@@ -135,6 +135,7 @@ const sequenceSteps: Table<(sequence: Sequence) => unknown> = {
   stream: ({ response }) => readers["streamed"]!(response),
   // Canceling one branch of a cloned body waits for the other.
   cancel: ({ response }) => void response.body?.cancel().catch(() => undefined),
+  structuredClone: ({ response }) => structuredClone(response),
   enumerate: ({ response }) => {
     const names: string[] = [];
     for (const name in response) names.push(name);
@@ -334,6 +335,18 @@ eachTarget(
           ],
         ),
       );
+    });
+
+    test("headers from an iterator are sent, also to an external host", async () => {
+      using context = await setUp();
+      const { origin } = context.global;
+      const registry = new Registry(await world.connect());
+      await using external = registry.createFetch({ externalHosts: [new URL(origin).hostname] });
+      for (const side of [context.global, context.byName, { fetch: external, origin }]) {
+        const headers = new Map([["authorization", "secret"]]).entries() as unknown as Headers;
+        const response = await side.fetch(`${side.origin}/headers`, { headers });
+        assert.equal(await response.text(), "secret undefined undefined");
+      }
     });
 
     test("a small call creates no Request and no web stream", async (t) => {
