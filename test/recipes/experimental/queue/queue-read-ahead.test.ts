@@ -1,7 +1,11 @@
 // A consumer reads a backlog ahead, and claims items together with acknowledgements. Neither may change what it delivers.
 import assert from "node:assert/strict";
 import { mock } from "node:test";
+import { Finder } from "../../../../recipes/experimental/queue/finder.ts";
+import { QueueLayout } from "../../../../recipes/experimental/queue/layout.ts";
+import { ReadAhead } from "../../../../recipes/experimental/queue/read-ahead.ts";
 import { openSession, Queue } from "../../../../recipes/index.ts";
+import { WaitDeadline } from "../../../../recipes/internal/waiting.ts";
 import type { Client } from "../../../../sdk/index.ts";
 import { createRandom } from "../../../../server/lib/random.ts";
 import { searchSeed } from "../../../support/seed.ts";
@@ -189,7 +193,7 @@ async function holdWorkers(world: Simulation, concurrency: number) {
   const { client, faults } = await world.start();
   const other = new Queue(await world.connect(), "jobs");
   const ids = numbered(200);
-  for (const id of ids) await other.add(id, { id });
+  await other.addAll(ids, { id: (value) => value });
   const seen: string[] = [];
   const gates: (() => void)[] = [];
   const handle = async ({ id }: { readonly id: string }): Promise<void> => {
@@ -250,7 +254,7 @@ simulate("many workers get each priority in order, whatever is added, canceled, 
   const { client, faults } = await world.start();
   const other = new Queue(await world.connect(), "jobs");
   const ids = numbered(500);
-  for (const id of ids) await other.add(id, { id });
+  await other.addAll(ids, { id: (value) => value });
   const maxClaims = await followClaims(client);
   const [seen, urgent, canceled]: [string[], string[], string[]] = [[], [], []];
   const actions = [
@@ -283,4 +287,21 @@ simulate("many workers get each priority in order, whatever is added, canceled, 
   assert.deepEqual([seen.filter((id) => urgent.includes(id)), seen.filter((id) => !urgent.includes(id))], expected);
   assert(maxClaims() <= 24, `${maxClaims()} claims at once`);
   assert.deepEqual(await other.inspect(), emptyCounts);
+});
+
+simulate("a page in which an item precedes a claim in flight is not used", async (world) => {
+  const client = await world.connect();
+  const queue = new Queue(client, "jobs");
+  await queue.addAll(numbered(40));
+  const [layout, finder] = [new QueueLayout("jobs", "prefix", client.clock), new Finder(client)];
+  using deadline = new WaitDeadline(client, "the test", {});
+  const search = (count: number) => finder.find({ layout, count, dueCount: 1, includeSuspects: true, deadline });
+  const readAhead = new ReadAhead(client.clock);
+  for (const candidate of (await search(4)).candidates) readAhead.onClaimEnd(candidate, true);
+  await readAhead.refill(layout, search);
+  assert(readAhead.next());
+  await queue.add("urgent", { priority: 1 });
+  await readAhead.refill(layout, search);
+  // A claim from this page would succeed, and make the failed one before it count as next.
+  assert.equal(readAhead.next(), undefined);
 });
