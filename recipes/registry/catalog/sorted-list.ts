@@ -18,6 +18,8 @@ interface Generation<T> {
   readonly edits: Edit<T>[];
   /** The result of all edits. Once it is set, no more are added. */
   merged?: readonly T[];
+  /** The copy of `merged` that readers get. A program may sort it in place, which must not affect the next merge. */
+  copy?: readonly T[];
 }
 
 export class SortedList<T extends Keyed> {
@@ -28,7 +30,7 @@ export class SortedList<T extends Keyed> {
     const { base, edits, merged } = this.#current;
     // The limit bounds the memory. The edits since the last merge pay for the next.
     if (merged !== undefined || edits.length > base.length + maxSplices)
-      this.#current = { base: this.items, edits: [] };
+      this.#current = { base: mergedOf(this.#current), edits: [] };
     this.#current.edits.push([key, item]);
   }
 
@@ -48,6 +50,11 @@ export class SortedList<T extends Keyed> {
 }
 
 function itemsOf<T extends Keyed>(generation: Generation<T>): readonly T[] {
+  generation.copy ??= mergedOf(generation).slice();
+  return generation.copy;
+}
+
+function mergedOf<T extends Keyed>(generation: Generation<T>): readonly T[] {
   generation.merged ??= merge(generation.base, generation.edits);
   return generation.merged;
 }

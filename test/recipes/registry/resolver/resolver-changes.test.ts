@@ -2,6 +2,7 @@
 // their work must not grow with the service.
 import assert from "node:assert/strict";
 import { Session } from "node:inspector/promises";
+import { inspect } from "node:util";
 import { type Catalog, Registry, type ResolverChange, type ServiceEndpoint } from "../../../../recipes/index.ts";
 import {
   membersOf,
@@ -116,6 +117,45 @@ simulate("a catalog follows health, drains, persistent instances and heartbeats"
     await sleep(1500);
     await checkCatalog(client, catalog);
   }
+});
+
+simulate("a program that sorts a list in place does not affect later lists or picks", async ({ connect }) => {
+  const client = await connect();
+  const random = createRandom(1);
+  const byWeight = (a: ServiceEndpoint, b: ServiceEndpoint): number => b.weight - a.weight;
+  await using resolver = await new Registry(client).resolve("s", {
+    strategy: (candidates) =>
+      (candidates as (typeof candidates)[0][]).sort((a, b) => byWeight(a.endpoint, b.endpoint))[0]!,
+  });
+  const weights = new Map<string, number>();
+  for (const step of range(60)) {
+    const place = random.below(8);
+    const isRemoval = weights.size > 1 && random.below(3) === 0;
+    if (isRemoval) weights.delete(`h${place}:1`);
+    else weights.set(`h${place}:1`, 1 + step);
+    const write = isRemoval ? op.delete(keyOf(place, 0)) : putOf(place, 0, 1 + step);
+    await client.txn().then(write).commit();
+    await sleep(100);
+    assert.equal(await resolver.run(async ({ weight }) => weight), Math.max(...weights.values()));
+    const sorted = (resolver.endpoints as ServiceEndpoint[]).sort(byWeight);
+    assert.deepEqual(textOf(sorted).sort(), [...weights].map(([id, weight]) => `${id} ${weight}`).sort());
+  }
+});
+
+simulate("a change shows its endpoints when it is logged, copied or serialized", async ({ connect }) => {
+  const client = await connect();
+  await using resolver = await new Registry(client).resolve("s");
+  const changes: ResolverChange[] = [];
+  resolver.on("change", (change) => changes.push(change));
+  await client
+    .txn()
+    .then(putOf(0, 0, 1))
+    .commit();
+  await sleep(100);
+  const { endpoints, revision } = resolver;
+  const expected = { revision, endpoints, added: endpoints, removed: [], expired: [], updated: [] };
+  assert.equal(inspect(changes), inspect([expected]));
+  assert.deepEqual([changes[0], { ...changes[0] }, structuredClone(changes[0])], [expected, expected, expected]);
 });
 
 /** Returns how many functions and blocks of the registry `work` runs. */
