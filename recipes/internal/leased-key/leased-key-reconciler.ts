@@ -404,8 +404,8 @@ export class LeasedKeyReconciler<C> {
       if (result.succeeded) return this.#onWritten(session, content, version, result.revision);
       if (this.#key.kind === "written") this.#markKey("unknown");
       const now = result.responses[0];
-      // An earlier attempt with an unknown outcome was applied.
-      if (now !== undefined && authorOf(now.value, epoch, version) === "this") {
+      // An earlier attempt with an unknown outcome was applied. If it was made in a lost session, it is about to expire.
+      if (now?.leaseId === session.id && authorOf(now.value, epoch, version) === "this") {
         return this.#onWritten(session, content, version, now.modRevision);
       }
       if (this.#isSuccessor(now)) return this.#write(session, content, version);
