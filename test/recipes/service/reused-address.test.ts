@@ -254,12 +254,18 @@ eachTarget((world) => {
       const [options, start] = host(taker.port);
       await using service = await connectService({ ...optionsOf(`${prefix}taker`), ...options });
       await start(service);
-      using _scheme = registerGrpcResolver(grpc, registry);
+      // The same test runs beside this one on the other server.
+      const authority = `port${taker.port}`;
+      using _scheme = registerGrpcResolver(grpc, registry, { authority });
       const insecure = grpc.credentials.createInsecure();
       const clientOf = (name: string, isTarget: boolean): grpc.Client => {
         const settings = { definition: ledgerDefinition, strategy: inOrder };
         const channelOverride = isTarget ? undefined : registry.createGrpcChannel(grpc, prefix + name, settings);
-        const client = new grpc.Client(`quorate:///${prefix}${name}`, insecure, channelOverride && { channelOverride });
+        const client = new grpc.Client(
+          `quorate://${authority}/${prefix}${name}`,
+          insecure,
+          channelOverride && { channelOverride },
+        );
         t.after(() => client.close());
         return client;
       };
