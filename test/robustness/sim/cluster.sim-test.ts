@@ -6,7 +6,7 @@ import { runSeed } from "./simulation.ts";
 import { TotalCounts } from "./worker-pool.ts";
 
 const seeds = iterations(8, 100);
-/** Only about one seed in ten tears a write, and any change of timing selects other seeds. */
+/** Only about one seed in ten tears a write, fewer lose a store, and any change of timing selects other seeds. */
 const maxSeeds = Math.max(seeds, 48);
 /** Further seeds run until these probes are hit. A miss means that the simulator has lost coverage. */
 const expected = [
@@ -60,7 +60,7 @@ test("members with corrupt or lost data are repaired, and no repair destroys dat
   const total = new TotalCounts();
   const probes = ["member repaired", "member lost its WAL", "member lost its store", "member lost its latest entries"];
   const isCovered = (): boolean => probes.every((probe) => total.probes.has(probe));
-  for (let seed = 1; seed <= iterations(2, 100) || (seed <= 20 && !isCovered()); seed++) {
+  for (let seed = 1; seed <= iterations(2, 100) || (seed <= maxSeeds && !isCovered()); seed++) {
     const { failure, counts } = await runSeed(seed, { favourite: "repair" });
     const command = `npm run sim -- --seeds 1 --seed ${seed} --favourite repair --verbose`;
     assert.equal(failure, undefined, `seed ${seed}: ${failure}; again: ${command}`);
