@@ -18,7 +18,11 @@ export async function startMembers(target: BenchTarget, directory: string, site:
     async resume() {
       for (const member of members) member.resume();
       await sleep(settleMs);
-      await lead(endpoints[0]!);
+      await lead(endpoints[0]!).catch((cause: unknown) => {
+        throw new Error(`failed to resume ${target.name}: its log ends with\n${members[0]!.log.slice(-4000)}`, {
+          cause,
+        });
+      });
       return { kind: target.kind, endpoint: endpoints[0]!, directory };
     },
   };
