@@ -147,6 +147,11 @@ export class ServerUnderTest implements AsyncDisposable {
   }
 
   /** Starts the process and waits until it is ready to serve clients. */
+  /** The exit status or signal of the last process, or `null` while it runs. */
+  get exitCause(): number | string | null {
+    return this.#process?.child.exitCode ?? this.#process?.child.signalCode ?? null;
+  }
+
   async start(): Promise<void> {
     const env = { ...process.env, ...this.#env };
     const child = launch(this.#program, this.#args, { env, stdout: "ignore", maxOutputBytes: 65_536 });

@@ -19,9 +19,9 @@ export async function startMembers(target: BenchTarget, directory: string, site:
       for (const member of members) member.resume();
       await sleep(settleMs);
       await lead(endpoints[0]!).catch((cause: unknown) => {
-        throw new Error(`failed to resume ${target.name}: its log ends with\n${members[0]!.log.slice(-4000)}`, {
-          cause,
-        });
+        const { exitCause, log } = members[0]!;
+        const state = exitCause === null ? "is running" : `has exited with ${exitCause}`;
+        throw new Error(`failed to resume ${target.name}: its first member ${state}\n${log.slice(-4000)}`, { cause });
       });
       return { kind: target.kind, endpoint: endpoints[0]!, directory };
     },
