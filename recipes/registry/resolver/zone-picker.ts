@@ -11,7 +11,7 @@ export interface ZonedCandidate extends Candidate {
   readonly zone: string | undefined;
 }
 
-/** A sum of weights that come and go. Each magnitude has its own, or a huge weight would round the others away for good. */
+/** A sum of weights that come and go. Each magnitude has its own, or a huge weight would permanently round off the others. */
 class Capacity {
   readonly #parts = new Map<number, { count: number; sum: number }>();
 
