@@ -1,7 +1,7 @@
 // Makes calls on a channel. Streams, and all calls if there is middleware, go through nice-grpc. Messages are passed in and
 // out as bytes, and every error becomes a CallFailure. This module loads the gRPC packages, so it is imported on demand.
 import type { StatusObject } from "@grpc/grpc-js";
-// The package's index also loads its server, which takes longer than connecting.
+// The package's index would also load its server, which delays the first connection.
 import { createClientFactory } from "nice-grpc/lib/client/ClientFactory.js";
 import {
   type CallOptions,
