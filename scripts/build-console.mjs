@@ -6,8 +6,8 @@ import { fileURLToPath } from "node:url";
 import { brotliCompressSync, constants } from "node:zlib";
 
 const root = join(fileURLToPath(import.meta.url), "..", "..");
-const source = join(root, "server", "tools", "console", "app");
-const target = join(root, "dist", "server", "tools", "console", "assets");
+const source = join(root, "tools", "console", "app");
+const target = join(root, "dist", "tools", "console", "assets");
 
 /** Returns the result of esbuild, and writes nothing. */
 export async function bundleConsole() {

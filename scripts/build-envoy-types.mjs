@@ -48,4 +48,4 @@ function buildEnvoyTypes(output) {
   }
 }
 
-buildEnvoyTypes(resolve(process.argv[2] ?? join(root, "server/tools/discovery/xds/envoy-types.binpb")));
+buildEnvoyTypes(resolve(process.argv[2] ?? join(root, "tools/discovery/xds/envoy-types.binpb")));

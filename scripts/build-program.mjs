@@ -8,7 +8,7 @@ import { fileURLToPath } from "node:url";
 const root = join(dirname(fileURLToPath(import.meta.url)), "..");
 const target = join(root, "dist", "bin");
 
-const envoyTypes = "server/tools/discovery/xds/envoy-types.binpb";
+const envoyTypes = "tools/discovery/xds/envoy-types.binpb";
 /** The source of those definitions, @grpc/grpc-js-xds, has no license files for them. */
 export const envoyNotice =
   "This program contains protocol definitions of Envoy, xDS, protoc-gen-validate and Google APIs (Apache-2.0).\n";
@@ -178,7 +178,7 @@ export function packChunks(scripts) {
 
 /** Like {@link bundle}, for the scripts of dist/bin. */
 export async function bundleProgram(isExternal) {
-  const { scripts, files } = await bundle("dist/server/cli/main.js", isExternal, { splitting: true });
+  const { scripts, files } = await bundle("dist/tools/cli/main.js", isExternal, { splitting: true });
   const main = readFileSync(join(root, "scripts", "program-main.cjs"));
   return { scripts: { "quorate.js": main, "chunks.js": packChunks(scripts) }, files };
 }

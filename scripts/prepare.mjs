@@ -28,7 +28,7 @@ import { npmCommand, ownNpmOptions } from "./npm.mjs";
 
 const root = join(dirname(fileURLToPath(import.meta.url)), "..");
 const dist = join(root, "dist");
-const productDirs = ["server", "sdk", "recipes", "proto/gen"];
+const productDirs = ["server", "tools", "sdk", "recipes", "proto/gen"];
 const installStamp = join(root, "node_modules", ".quorate-install");
 const toolsStamp = join(root, "node_modules", ".quorate-tools");
 const programStamp = join(dist, ".program");
@@ -207,7 +207,7 @@ function buildTestStage() {
   // Only the tests can be stale, because any other change repeats the first stage, which empties dist/.
   for (const path of [buildStamp, join(dist, "test")]) rmSync(path, { recursive: true, force: true });
   compileMore("checking types and compiling the tests", root);
-  compile("type-checking the console", join(root, "server", "tools", "console", "app"));
+  compile("type-checking the console", join(root, "tools", "console", "app"));
   writeFileSync(buildStamp, digest);
 }
 

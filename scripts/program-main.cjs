@@ -1,6 +1,6 @@
 #!/usr/bin/env node
 // The first script of the program, dist/bin/quorate.js. It runs the chunks in chunks.js, and keeps V8's compiled code for
-// them in the user's cache directory. See "Startup" in server/cli/DESIGN.md.
+// them in the user's cache directory. See "Startup" in tools/cli/DESIGN.md.
 const fs = require("node:fs");
 const { dirname, isAbsolute, join } = require("node:path");
 const { Script } = require("node:vm");

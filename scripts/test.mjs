@@ -40,7 +40,7 @@ const { values: flags, positionals } = parseArgs({
   },
   allowPositionals: true,
 });
-const clientSide = ["test/sdk/", "test/recipes/", "test/server/tools/discovery/", "test/server/tools/diagnostics/"];
+const clientSide = ["test/sdk/", "test/recipes/", "test/tools/discovery/", "test/tools/diagnostics/"];
 const words = (flags.etcd !== undefined || flags.unary) && positionals.length === 0 ? clientSide : positionals;
 // More files at once than the two cores of a small CI machine, because tests wait for timers and fsyncs. The more processes
 // the files of a suite start, the fewer of them run at once.
@@ -50,7 +50,7 @@ const concurrency = isHeavy ? 3 : flags.slow || flags.nightly || words.length > 
 /** These test what Windows does not have: signals, the code cache, and moving the directory of an open file. */
 const posixOnly = [
   "e2e/package/code-cache.test.ts",
-  "e2e/cli/serve/log-output.test.ts",
+  "tools/cli/serve/log-output.test.ts",
   "support/process.test.ts",
   "support/suspend.test.ts",
 ];
@@ -185,7 +185,7 @@ function runTests(files, node, series) {
 }
 
 if (flags.browser) {
-  const { findChromium } = await import("../dist/test/server/tools/console/pages/chromium.js");
+  const { findChromium } = await import("../dist/test/tools/console/pages/chromium.js");
   if (findChromium() === undefined) fail("failed to find Chromium; install it, or set QUORATE_CHROMIUM");
 }
 const files = selectTests().filter((file) => !flags.unary || file !== "sdk/connection/pipeline.test.ts");

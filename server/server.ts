@@ -3,14 +3,14 @@
 import { randomInt } from "node:crypto";
 import { join } from "node:path";
 import { Snapshots } from "./backup/snapshots.ts";
-import { defragmentAtStart } from "./bootstrap/defragmentation.ts";
-import { passForceFence } from "./bootstrap/force-fence.ts";
-import { withForceChecks } from "./bootstrap/force-new-cluster.ts";
-import { ignoredBootstrapFlags } from "./bootstrap/ignored-bootstrap-flags.ts";
-import { discardUnfinishedRestore, RestoreRequired, restoreInitialSnapshot } from "./bootstrap/initial-snapshot.ts";
-import { beginHistory, publish } from "./bootstrap/publish.ts";
-import { recordDamage } from "./bootstrap/repair.ts";
-import { openRestoreFence, type RestoreFence } from "./bootstrap/restore-fence.ts";
+import { defragmentAtStart } from "./lifecycle/bootstrap/defragmentation.ts";
+import { passForceFence } from "./lifecycle/bootstrap/force-fence.ts";
+import { withForceChecks } from "./lifecycle/bootstrap/force-new-cluster.ts";
+import { ignoredBootstrapFlags } from "./lifecycle/bootstrap/ignored-bootstrap-flags.ts";
+import { discardUnfinishedRestore, RestoreRequired, restoreInitialSnapshot } from "./lifecycle/bootstrap/initial-snapshot.ts";
+import { beginHistory, publish } from "./lifecycle/bootstrap/publish.ts";
+import { recordDamage } from "./lifecycle/bootstrap/repair.ts";
+import { openRestoreFence, type RestoreFence } from "./lifecycle/bootstrap/restore-fence.ts";
 import type { MemberConfig } from "./config.ts";
 import type { RoleState } from "./core/raft/types.ts";
 import { ReplicaError } from "./core/replica/errors.ts";
@@ -19,7 +19,7 @@ import type { Replica } from "./core/replica/replica.ts";
 import { acceptedFeatureVersions } from "./core/state/feature-version.ts";
 import type { TableStore } from "./core/storage/backend.ts";
 import { onFailedOpen } from "./core/storage/open-guard.ts";
-import { countRun, forgetCrashes, hasCrashedRepeatedly } from "./datadir/crash-count.ts";
+import { countRun, forgetCrashes, hasCrashedRepeatedly } from "./lifecycle/datadir/crash-count.ts";
 import {
   dataDirMismatchError,
   type Identity,
@@ -28,8 +28,8 @@ import {
   recordFeatureVersion,
   recoveryAdvice,
   StartError,
-} from "./datadir/identity.ts";
-import { resumeSetAside } from "./datadir/set-aside.ts";
+} from "./lifecycle/datadir/identity.ts";
+import { resumeSetAside } from "./lifecycle/datadir/set-aside.ts";
 import { onBrokenInvariant } from "./lib/assert.ts";
 import type { Clock } from "./lib/clock.ts";
 import { type Logger, MutableLogLevel } from "./lib/logger.ts";

@@ -190,7 +190,7 @@ const rules: readonly Rule[] = [
     ],
   },
   {
-    prefix: "server/tools/proxy/",
+    prefix: "tools/proxy/",
     may: [
       "sdk/internal/own-address.ts",
       "server/services/auth/rpc-path.ts",
@@ -208,11 +208,11 @@ const rules: readonly Rule[] = [
     ],
   },
   {
-    prefix: "server/tools/discovery/dns/",
-    may: ["sdk/index.ts", "server/tools/discovery/", "server/lib/", "package:dns-packet", "package:ipaddr.js", "node:"],
+    prefix: "tools/discovery/dns/",
+    may: ["sdk/index.ts", "tools/discovery/", "server/lib/", "package:dns-packet", "package:ipaddr.js", "node:"],
   },
   {
-    prefix: "server/tools/discovery/xds/",
+    prefix: "tools/discovery/xds/",
     may: [
       "recipes/registry/calls/destination.ts",
       "recipes/registry/records/envoy-settings.ts",
@@ -226,7 +226,7 @@ const rules: readonly Rule[] = [
     ],
   },
   {
-    prefix: "server/tools/discovery/",
+    prefix: "tools/discovery/",
     may: [
       "sdk/index.ts",
       "recipes/index.ts",
@@ -239,9 +239,9 @@ const rules: readonly Rule[] = [
     ],
   },
   {
-    prefix: "server/tools/console/app/",
+    prefix: "tools/console/app/",
     may: [
-      "server/tools/console/shared/",
+      "tools/console/shared/",
       "server/lib/shell-quote.ts",
       "sdk/internal/backoff.ts",
       "package:diff",
@@ -250,13 +250,13 @@ const rules: readonly Rule[] = [
       "package:@preact/signals",
     ],
   },
-  { prefix: "server/tools/console/shared/", may: ["server/tools/diagnostics/history-types.ts"] },
+  { prefix: "tools/console/shared/", may: ["tools/diagnostics/history-types.ts"] },
   {
-    prefix: "server/tools/console/",
+    prefix: "tools/console/",
     may: [
       "sdk/index.ts",
       "recipes/index.ts",
-      "server/tools/diagnostics/",
+      "tools/diagnostics/",
       "server/lib/",
       "proto/gen/etcdserverpb/rpc.ts",
       "package:@hono/node-server",
@@ -267,27 +267,28 @@ const rules: readonly Rule[] = [
       "node:",
     ],
   },
-  { prefix: "server/tools/diagnostics/attribution.ts", may: ["server/tools/diagnostics/", "sdk/", "proto/gen/"] },
-  { prefix: "server/tools/diagnostics/credentials.ts", may: ["sdk/", "proto/gen/"] },
+  { prefix: "tools/diagnostics/attribution.ts", may: ["tools/diagnostics/", "sdk/", "proto/gen/"] },
+  { prefix: "tools/diagnostics/credentials.ts", may: ["sdk/", "proto/gen/"] },
   {
-    prefix: "server/tools/diagnostics/explain/xds.ts",
+    prefix: "tools/diagnostics/explain/xds.ts",
     may: [
       "recipes/",
-      "server/tools/discovery/instance.ts",
-      "server/tools/discovery/xds/selection.ts",
-      "server/tools/discovery/xds/service-settings.ts",
+      "tools/discovery/instance.ts",
+      "tools/discovery/xds/selection.ts",
+      "tools/discovery/xds/service-settings.ts",
       "node:",
     ],
   },
-  { prefix: "server/tools/diagnostics/", may: ["sdk/", "recipes/", "server/lib/", "node:"] },
+  { prefix: "tools/diagnostics/", may: ["sdk/", "recipes/", "server/lib/", "node:"] },
   {
     prefix: "server/testing/",
     may: ["server/", "sdk/internal/heap.ts", "sdk/internal/warn.ts", "sdk/index.ts", "node:"],
   },
   {
-    prefix: "server/cli/",
+    prefix: "tools/cli/",
     may: [
       "server/",
+      "tools/",
       "sdk/",
       "recipes/",
       "proto/gen/etcdserverpb/rpc.ts",
@@ -303,7 +304,7 @@ const rules: readonly Rule[] = [
     ],
   },
   {
-    prefix: "server/datadir/",
+    prefix: "server/lifecycle/datadir/",
     may: [
       "server/config.ts",
       "server/peers/",
@@ -316,7 +317,7 @@ const rules: readonly Rule[] = [
     ],
   },
   {
-    prefix: "server/bootstrap/",
+    prefix: "server/lifecycle/bootstrap/",
     may: [
       "sdk/internal/own-address.ts",
       "server/transport/listen-url.ts",
@@ -329,7 +330,7 @@ const rules: readonly Rule[] = [
       "server/core/storage/",
       "server/lib/",
       "node:",
-      "server/datadir/",
+      "server/lifecycle/datadir/",
       "server/core/replica/",
       "server/backup/",
       "server/backup/bbolt/",
@@ -347,11 +348,11 @@ const rules: readonly Rule[] = [
       "server/core/storage/",
       "server/lib/",
       "node:",
-      "server/datadir/",
+      "server/lifecycle/datadir/",
       "server/core/replica/",
       "server/backup/",
       "server/backup/bbolt/",
-      "server/bootstrap/",
+      "server/lifecycle/bootstrap/",
       "server/services/",
       "server/transport/",
       "server/core/watch/",
@@ -384,7 +385,7 @@ const rules: readonly Rule[] = [
   },
   { prefix: "recipes/", may: ["sdk/index.ts", "sdk/internal/", "package:@grpc/grpc-js", "node:"] },
   { prefix: "proto/gen/", may: ["proto/gen/", "package:@bufbuild/protobuf", "package:nice-grpc-common"] },
-  { prefix: "test/", may: ["server/", "sdk/", "recipes/", "proto/gen/", "package:", "node:"] },
+  { prefix: "test/", may: ["server/", "tools/", "sdk/", "recipes/", "proto/gen/", "package:", "node:"] },
 ];
 
 /** Packages that only the listed files may import. */
@@ -397,7 +398,7 @@ const packageHomes: { readonly [name: string]: readonly string[] } = {
   ],
   lmdb: ["server/core/storage/lmdb-"],
   "prom-client": ["server/lib/metrics/prometheus-metrics.ts"],
-  yargs: ["server/cli/"],
+  yargs: ["tools/cli/"],
   yaml: ["recipes/config/yaml.ts"],
 };
 
@@ -415,6 +416,7 @@ const topLevel = [
   "package-lock.json",
   "tsconfig.json",
   "server",
+  "tools",
   "sdk",
   "recipes",
   "proto",
@@ -434,7 +436,7 @@ function filesBelow(dir: string): string[] {
     .sort();
 }
 
-const sources = ["server", "sdk", "recipes", "proto/gen", "test"]
+const sources = ["server", "tools", "sdk", "recipes", "proto/gen", "test"]
   .flatMap(filesBelow)
   .filter((file) => /\.tsx?$/.test(file));
 const textOf = new Map(sources.map((file) => [file, readFileSync(join(repositoryRoot, file), "utf8")]));
@@ -469,8 +471,8 @@ function importsOf(file: string): string[] {
  */
 function moduleOf(file: string): string {
   const parts = dirname(file).split("/");
-  if (parts[0] !== "server") return parts[0] ?? "";
-  const isNested = parts[1] === "core" || parts[1] === "tools" || parts[2] === "bbolt";
+  if (parts[0] !== "server" && parts[0] !== "tools") return parts[0] ?? "";
+  const isNested = parts[1] === "core" || parts[1] === "lifecycle" || parts[2] === "bbolt";
   return parts.slice(0, isNested ? 3 : 2).join("/");
 }
 
@@ -568,8 +570,8 @@ test("pure modules use no clocks, promises or randomness", () => {
 
 test("the server uses timers that support delays above 2^31 ms", () => {
   // The console's pages use the browser's timers, with short delays.
-  const others = ["server/lib/system/system-clock.ts", "server/tools/console/app/"];
-  const files = sources.filter((name) => name.startsWith("server/") && !others.some((other) => name.startsWith(other)));
+  const others = ["server/lib/system/system-clock.ts", "tools/console/app/"];
+  const files = sources.filter((name) => /^(server|tools)\//.test(name) && !others.some((other) => name.startsWith(other)));
   const bare = files.filter((file) =>
     /(?<!socket\.)\b(setTimeout|setInterval)\b/.test(withoutComments(textOf.get(file) ?? "")),
   );
@@ -611,13 +613,13 @@ const experimentalUsers: { readonly [file: string]: string } = {
   "recipes/index.ts": "an entry point",
   "recipes/internal.ts": "the entry point for the server's tools",
   "recipes/registry/registry.ts": "the entry point of persistent instances, through its two experimental members",
-  "server/cli/commands/queue.ts": "the command for queues",
-  "server/cli/commands/topic.ts": "the command for topics",
-  "server/cli/service/checks.ts": "runs the probes of persistent instances",
-  "server/tools/diagnostics/doctor/queues.ts": "diagnoses queues",
-  "server/tools/diagnostics/doctor/schedules.ts": "diagnoses schedules",
-  "server/tools/diagnostics/explain/queue.ts": "explains a queue",
-  "server/tools/diagnostics/explain/shards.ts": "explains a set of shards",
+  "tools/cli/commands/queue.ts": "the command for queues",
+  "tools/cli/commands/topic.ts": "the command for topics",
+  "tools/cli/service/checks.ts": "runs the probes of persistent instances",
+  "tools/diagnostics/doctor/queues.ts": "diagnoses queues",
+  "tools/diagnostics/doctor/schedules.ts": "diagnoses schedules",
+  "tools/diagnostics/explain/queue.ts": "explains a queue",
+  "tools/diagnostics/explain/shards.ts": "explains a set of shards",
 };
 
 test("stable code does not import experimental code", () => {
@@ -803,14 +805,14 @@ test("every product file is reachable from an entry point", () => {
   const entries = [
     "server/index.ts",
     "server/testing/index.ts",
-    "server/tools/diagnostics/index.ts",
-    "server/cli/main.ts",
+    "tools/diagnostics/index.ts",
+    "tools/cli/main.ts",
     "sdk/index.ts",
     "recipes/index.ts",
     "recipes/everything.ts",
     "recipes/nestjs/index.ts",
     "recipes/fastify/index.ts",
-    "server/tools/console/app/main.tsx",
+    "tools/console/app/main.tsx",
   ];
   // Examples and tests are entry points.
   const programs = ["recipes/examples/", "test/"];
@@ -884,7 +886,7 @@ test("generated code is current", () => {
     }
     const [script, compiled] = ["scripts/build-envoy-types.mjs", join(scratch, "envoy.binpb")];
     execFileSync(process.execPath, [script, compiled], { cwd: repositoryRoot });
-    const committed = readFileSync(join(repositoryRoot, "server/tools/discovery/xds/envoy-types.binpb"));
+    const committed = readFileSync(join(repositoryRoot, "tools/discovery/xds/envoy-types.binpb"));
     assert(committed.equals(readFileSync(compiled)), `envoy-types.binpb is stale: run node ${script}`);
   } finally {
     rmSync(scratch, { recursive: true, force: true });

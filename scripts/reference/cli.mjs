@@ -1,9 +1,9 @@
 // Renders docs/reference/cli.md from the compiled command and flag declarations.
-import { loadCommands, summaryOf } from "../../dist/server/cli/client/command-description.js";
-import { commandTable } from "../../dist/server/cli/client/commands-table.js";
-import { globalFlags, variablesOf } from "../../dist/server/cli/client/global-flags.js";
-import { flagGroups, olderFlags } from "../../dist/server/cli/serve/flags-table.js";
-import { withChoices } from "../../dist/server/cli/serve/help.js";
+import { loadCommands, summaryOf } from "../../dist/tools/cli/client/command-description.js";
+import { commandTable } from "../../dist/tools/cli/client/commands-table.js";
+import { globalFlags, variablesOf } from "../../dist/tools/cli/client/global-flags.js";
+import { flagGroups, olderFlags } from "../../dist/tools/cli/serve/flags-table.js";
+import { withChoices } from "../../dist/tools/cli/serve/help.js";
 
 const code = (text) => (text === "" ? "" : `\`${text}\``);
 const prose = (text) => text.replace(/`[^`]*`|<[\w-]+>/g, (match) => (match.startsWith("<") ? code(match) : match));
@@ -47,7 +47,7 @@ const commandSection = ({ name, usage = "", summary, details, flags = [], isStan
 export async function render() {
   const blocks = [
     "# Command-line reference",
-    "Generated from the declarations in `server/cli/`. Do not edit.",
+    "Generated from the declarations in `tools/cli/`. Do not edit.",
     "## Server flags",
     "`quorate [serve] [flags]` runs a cluster member. Precedence, highest first: the command line, `QUORATE_*` variables, " +
       "`ETCD_*` variables, `--config-file`, `QUORATE_DEFAULT_*` variables, the default.",

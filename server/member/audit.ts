@@ -1,7 +1,7 @@
 // Connects the audit log to its sources, which are RPCs and tagged log entries, and to its destination.
 
 import type { AuditConfig, MemberConfig } from "../config.ts";
-import { StartError } from "../datadir/identity.ts";
+import { StartError } from "../lifecycle/datadir/identity.ts";
 import type { Clock } from "../lib/clock.ts";
 import { escapeControls } from "../lib/escape-controls.ts";
 import { auditCaller, type LogFields, type Logger } from "../lib/logger.ts";

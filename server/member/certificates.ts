@@ -3,7 +3,7 @@
 
 import { join } from "node:path";
 import type { AutoTls } from "../config.ts";
-import { StartError } from "../datadir/identity.ts";
+import { StartError } from "../lifecycle/datadir/identity.ts";
 import type { Clock } from "../lib/clock.ts";
 import { tcpTargetsOf } from "../transport/listen-url.ts";
 import { loadOrCreateSelfSigned } from "../transport/tls/self-signed.ts";

@@ -1,6 +1,6 @@
 // Derives a connection limit for each listener from the file descriptor limit, leaving enough descriptors for files,
 // peers and worker threads. Running out of descriptors in the store would stop the member.
-import { StartError } from "../datadir/identity.ts";
+import { StartError } from "../lifecycle/datadir/identity.ts";
 
 export interface ConnectionLimits {
   readonly clients: number;

@@ -1,7 +1,7 @@
 // Connects pki/managed-pki.ts to a member: its configuration, data directory and rejoin file.
 import { join } from "node:path";
-import { mayHaveFormerPeers, redialCycleMs } from "../bootstrap/former-cluster.ts";
-import { findRejoinRecord, readRejoinFile } from "../bootstrap/rejoin-file.ts";
+import { mayHaveFormerPeers, redialCycleMs } from "../lifecycle/bootstrap/former-cluster.ts";
+import { findRejoinRecord, readRejoinFile } from "../lifecycle/bootstrap/rejoin-file.ts";
 import { MemberTable } from "../core/state/cluster/member-table.ts";
 import { BufferedBackend } from "../core/storage/buffered-backend.ts";
 import {
@@ -11,8 +11,8 @@ import {
   loadIdentity,
   recoveryAdvice,
   StartError,
-} from "../datadir/identity.ts";
-import { readDamage } from "../datadir/quarantine.ts";
+} from "../lifecycle/datadir/identity.ts";
+import { readDamage } from "../lifecycle/datadir/quarantine.ts";
 import { type Disk, isNoSpaceError } from "../lib/disk.ts";
 import { hasDirectoryId, knownMemberIds } from "../peers/known-directories.ts";
 import { ManagedPki } from "../pki/managed-pki.ts";

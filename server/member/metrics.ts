@@ -5,7 +5,7 @@ import type { Replica } from "../core/replica/replica.ts";
 import { acceptedFeatureVersions, supportedFeatureVersions } from "../core/state/feature-version.ts";
 import type { Backend } from "../core/storage/backend.ts";
 import type { WatchHub } from "../core/watch/watch-hub.ts";
-import { currentFormat, type Identity } from "../datadir/identity.ts";
+import { currentFormat, type Identity } from "../lifecycle/datadir/identity.ts";
 import type { Disk } from "../lib/disk.ts";
 import type { Gauge, MetricLabels } from "../lib/metrics/metrics.ts";
 import type { PrometheusMetrics } from "../lib/metrics/prometheus-metrics.ts";

@@ -1,5 +1,5 @@
 // Restarts a member inside its process when it needs a repair, so that it heals without a supervisor.
-import { RepairRequiredError } from "../bootstrap/repair.ts";
+import { RepairRequiredError } from "../lifecycle/bootstrap/repair.ts";
 import { hasOpenFailed } from "../core/storage/open-guard.ts";
 import { keepProcessAlive, systemClock } from "../lib/system/system-clock.ts";
 

@@ -3,7 +3,7 @@
 import { once } from "node:events";
 import { type AddressInfo, connect, createServer, type Server, type Socket } from "node:net";
 import { systemClock } from "../lib/system/system-clock.ts";
-import { type Link, linkSockets, resetConnection } from "../tools/proxy/tcp/link.ts";
+import { type Link, linkSockets, resetConnection } from "../../tools/proxy/tcp/link.ts";
 
 const host = "127.0.0.1";
 

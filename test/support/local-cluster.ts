@@ -4,14 +4,14 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { type Client, connect } from "../../sdk/index.ts";
-import { resolveConfig } from "../../server/cli/serve/resolve-config.ts";
+import { resolveConfig } from "../../tools/cli/serve/resolve-config.ts";
 import type { Clock, Timer } from "../../server/lib/clock.ts";
 import type { LogFields, Logger } from "../../server/lib/logger.ts";
 import { systemClock } from "../../server/lib/system/system-clock.ts";
 import type { Env } from "../../server/member/env.ts";
 import { systemEnv } from "../../server/member/system-env.ts";
 import { type OpenMember, startMemberOn } from "../../server/server.ts";
-import { runInProcess } from "../e2e/cli/run-program.ts";
+import { runInProcess } from "../tools/cli/run-program.ts";
 import { type MemberSpec, memberFlags, planMembers } from "./members.ts";
 import { waitFor } from "./wait.ts";
 

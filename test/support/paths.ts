@@ -6,7 +6,7 @@ import { fileURLToPath } from "node:url";
 export const repositoryRoot = join(dirname(fileURLToPath(import.meta.url)), "..", "..", "..");
 
 /** The CLI as separate modules, for profiles and for tests that observe module loading. */
-export const unbundledProgram = join(repositoryRoot, "dist", "server", "cli", "main.js");
+export const unbundledProgram = join(repositoryRoot, "dist", "tools", "cli", "main.js");
 const bundledProgram = join(repositoryRoot, "dist", "bin", "quorate.js");
 
 /**

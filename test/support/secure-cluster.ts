@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { cleanEnvironment, type ProcessResult, runQuorate } from "../e2e/cli/run-program.ts";
+import { cleanEnvironment, type ProcessResult, runQuorate } from "../tools/cli/run-program.ts";
 import { freeUrls, type MemberUrls, memberFlags } from "./members.ts";
 import { quorateProgram } from "./paths.ts";
 import { launch, type TestProcess } from "./process.ts";

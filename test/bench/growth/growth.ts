@@ -2,7 +2,7 @@
 // measured sequentially.
 import { parseArgs } from "node:util";
 import { type Client, connect, op } from "../../../sdk/index.ts";
-import { ProgressBar } from "../../../server/cli/client/progress-bar.ts";
+import { ProgressBar } from "../../../tools/cli/client/progress-bar.ts";
 import { installedTargets, type ServerUnderTest, type Target } from "../../support/server-under-test.ts";
 import { anonymousMemoryBytes, peakMemoryBytes } from "../lib/process-usage.ts";
 import { formatTable } from "../lib/text-table.ts";

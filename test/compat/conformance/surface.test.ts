@@ -1,9 +1,9 @@
 // Checks that none of etcd's RPCs, commands and metrics is missing without a reason.
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { loadCommands } from "../../../server/cli/client/command-description.ts";
-import { commandTable } from "../../../server/cli/client/commands-table.ts";
-import { globalFlags } from "../../../server/cli/client/global-flags.ts";
+import { loadCommands } from "../../../tools/cli/client/command-description.ts";
+import { commandTable } from "../../../tools/cli/client/commands-table.ts";
+import { globalFlags } from "../../../tools/cli/client/global-flags.ts";
 import { PrometheusMetrics } from "../../../server/lib/metrics/prometheus-metrics.ts";
 import { commandFlags, globalFlagNames, missingCommands } from "./surface-commands.ts";
 import { etcdMethods } from "./surface-methods.ts";

@@ -2,8 +2,8 @@
 import assert from "node:assert/strict";
 import { Registry } from "../../../recipes/index.ts";
 import { type Client, connect } from "../../../sdk/index.ts";
-import { enableAuth, type HealthEntry } from "../../server/tools/discovery/consul-support.ts";
-import { ask } from "../../server/tools/discovery/http-support.ts";
+import { enableAuth, type HealthEntry } from "../../tools/discovery/consul-support.ts";
+import { ask } from "../../tools/discovery/http-support.ts";
 import { freePorts } from "../../support/free-ports.ts";
 import { startMisconfigured } from "../../support/misconfigured-instance.ts";
 import type { ServerUnderTest } from "../../support/server-under-test.ts";

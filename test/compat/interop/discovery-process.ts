@@ -1,5 +1,5 @@
 // Runs `quorate registry serve` as a child process.
-import { ask } from "../../server/tools/discovery/http-support.ts";
+import { ask } from "../../tools/discovery/http-support.ts";
 import { freePorts } from "../../support/free-ports.ts";
 import { quorateProgram } from "../../support/paths.ts";
 import type { TestProcess } from "../../support/process.ts";

@@ -6,7 +6,7 @@ import type { AddressInfo } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { type Client, connect } from "../../../sdk/index.ts";
-import { goValue, startDiscovery } from "../../server/tools/discovery/http-support.ts";
+import { goValue, startDiscovery } from "../../tools/discovery/http-support.ts";
 import { freePorts } from "../../support/free-ports.ts";
 import type { TestProcess } from "../../support/process.ts";
 import type { ServerUnderTest } from "../../support/server-under-test.ts";

@@ -1,7 +1,7 @@
 // The `Check` method of gRPC's health service, which Go programs can call without generated code.
 import { promisify } from "node:util";
 import * as grpc from "@grpc/grpc-js";
-import { joinAddress } from "../../../server/tools/discovery/http/consul/origin.ts";
+import { joinAddress } from "../../../tools/discovery/http/consul/origin.ts";
 
 const same = (bytes: Buffer): Buffer => bytes;
 

@@ -7,7 +7,7 @@ import { promisify } from "node:util";
 import * as grpc from "@grpc/grpc-js";
 import { Registry } from "../../../recipes/index.ts";
 import { connect } from "../../../sdk/index.ts";
-import { joinAddress } from "../../../server/tools/discovery/http/consul/origin.ts";
+import { joinAddress } from "../../../tools/discovery/http/consul/origin.ts";
 import { mustRun } from "../../support/process.ts";
 import type { ServerUnderTest } from "../../support/server-under-test.ts";
 import { startBackground } from "./background-program.ts";

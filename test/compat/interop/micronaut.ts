@@ -9,7 +9,7 @@ import { Registry } from "../../../recipes/index.ts";
 import type { Client } from "../../../sdk/index.ts";
 import { bumpOf } from "../../../server/backup/restore-revision.ts";
 import { quorate } from "../../robustness/disaster/local-site.ts";
-import { enableAuth } from "../../server/tools/discovery/consul-support.ts";
+import { enableAuth } from "../../tools/discovery/consul-support.ts";
 import { freePorts } from "../../support/free-ports.ts";
 import type { ServerUnderTest } from "../../support/server-under-test.ts";
 import { startBackground } from "./background-program.ts";

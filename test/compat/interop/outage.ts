@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { Resolver } from "node:dns/promises";
 import Consul from "consul";
-import { ask } from "../../server/tools/discovery/http-support.ts";
+import { ask } from "../../tools/discovery/http-support.ts";
 import { freePorts } from "../../support/free-ports.ts";
 import { quorateProgram } from "../../support/paths.ts";
 import type { TestProcess } from "../../support/process.ts";

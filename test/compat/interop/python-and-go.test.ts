@@ -6,7 +6,7 @@ import { type TestContext, test } from "node:test";
 import { Mutex, Registry } from "../../../recipes/index.ts";
 import { connect } from "../../../sdk/index.ts";
 import { caFileOf, leafFileOf } from "../../../server/pki/pki-paths.ts";
-import { cleanEnvironment, longTimeouts } from "../../e2e/cli/run-program.ts";
+import { cleanEnvironment, longTimeouts } from "../../tools/cli/run-program.ts";
 import { blockWith } from "../../e2e/guide/js-examples.ts";
 import { quorateProgram } from "../../support/paths.ts";
 import { launch, mustRun } from "../../support/process.ts";

@@ -7,7 +7,7 @@ import { basename, delimiter, join } from "node:path";
 import { freePorts } from "../../support/free-ports.ts";
 import { quorateProgram } from "../../support/paths.ts";
 import { waitFor } from "../../support/wait.ts";
-import { longTimeouts } from "../cli/run-program.ts";
+import { longTimeouts } from "../../tools/cli/run-program.ts";
 import { type Block, type Page, sourceName } from "./pages.ts";
 import { Terminal } from "./terminal.ts";
 

@@ -9,7 +9,7 @@ import { startTestServer } from "../../../server/testing/index.ts";
 import { repositoryRoot } from "../../support/paths.ts";
 import { mustRun, run } from "../../support/process.ts";
 import { tempDir } from "../../support/temp-dir.ts";
-import { longTimeouts } from "../cli/run-program.ts";
+import { longTimeouts } from "../../tools/cli/run-program.ts";
 
 const binDir = join(repositoryRoot, "dist", "bin");
 const packed = readFileSync(join(binDir, "chunks.js"));
@@ -24,7 +24,7 @@ function sourceOf(name: string): string {
 
 test("a command that never finishes does not exit with status 0", async (t) => {
   const program = join(tempDir(t), "main.mjs");
-  cpSync(join(repositoryRoot, "dist", "server", "cli", "main.js"), program);
+  cpSync(join(repositoryRoot, "dist", "tools", "cli", "main.js"), program);
   writeFileSync(join(dirname(program), "package.json"), '{ "type": "module" }');
   writeFileSync(join(dirname(program), "dispatch.js"), "export const dispatch = () => new Promise(() => {});");
   assert.equal((await run(process.execPath, [program, "get"])).status, 13);
@@ -103,7 +103,7 @@ test("common commands load neither the server nor the recipes, and little else",
   for (const [command, max] of Object.entries(maxKilobytes)) {
     const { bytes, modules } = await cachedBy(t, command, server.endpoint);
     assert(
-      modules.some((name) => name === "dist/server/cli/client/run.js"),
+      modules.some((name) => name === "dist/tools/cli/client/run.js"),
       command,
     );
     assert.deepEqual(

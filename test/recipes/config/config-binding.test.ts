@@ -15,7 +15,7 @@ import { PassPacer } from "../../../recipes/config/pass-pacer.ts";
 import { ConfigError, type ConfigSource, envSource, loadConfig } from "../../../recipes/index.ts";
 import type { StandardSchema } from "../../../sdk/index.ts";
 import { systemClock } from "../../../sdk/internal/clock.ts";
-import { toVariables } from "../../../server/cli/config/environment.ts";
+import { toVariables } from "../../../tools/cli/config/environment.ts";
 import { fc } from "../../support/fast-check.ts";
 import { silent } from "../experimental/releases/releases-support.ts";
 import {

@@ -9,7 +9,7 @@ import { parseEnvFile } from "../../../recipes/config/env-file.ts";
 import { formatYaml } from "../../../recipes/config/yaml.ts";
 import { type ConfigSource, envSource, fileSource, loadConfig } from "../../../recipes/index.ts";
 import { byteStringFrom } from "../../../server/lib/byte-string.ts";
-import { readEntries, writeEntry } from "../../../server/tools/console/transfer/entries.ts";
+import { readEntries, writeEntry } from "../../../tools/console/transfer/entries.ts";
 import { fc } from "../../support/fast-check.ts";
 import { iterations } from "../../support/iterations.ts";
 import { notText, savedForms, withCr } from "../../support/saved-forms.ts";

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { gzipSync } from "node:zlib";
 import { ClientError, Metadata, Status } from "nice-grpc";
-import { cleanEnvironment } from "../../e2e/cli/run-program.ts";
+import { cleanEnvironment } from "../../tools/cli/run-program.ts";
 import { budgetBytes, credentials, enableAuth } from "../../server/limits/limited-member.ts";
 import { field, RawGrpc } from "../../server/limits/raw-grpc.ts";
 import { logIn, rangeOf, rangePath } from "../../server/limits/slow-loads.ts";

@@ -4,7 +4,7 @@ import { basename, join } from "node:path";
 import { currentGeneration } from "../../../server/core/storage/generations.ts";
 import { LmdbStore } from "../../../server/core/storage/lmdb-store.ts";
 import { isSegmentName, segmentDataStart } from "../../../server/core/wal/segment.ts";
-import { setAside } from "../../../server/datadir/set-aside.ts";
+import { setAside } from "../../../server/lifecycle/datadir/set-aside.ts";
 import { noMetrics } from "../../../server/lib/metrics/metrics.ts";
 import { systemClock } from "../../../server/lib/system/system-clock.ts";
 import { systemDisk } from "../../../server/lib/system/system-disk.ts";

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { connect } from "../../../sdk/index.ts";
-import { reportCluster } from "../../../server/tools/diagnostics/cluster-report.ts";
+import { reportCluster } from "../../../tools/diagnostics/cluster-report.ts";
 import { Cluster } from "./cluster/cluster.ts";
 import { checkLiveness, saturateLinks } from "./liveness.ts";
 

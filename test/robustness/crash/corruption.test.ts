@@ -10,7 +10,7 @@ import { type TableName, tableNames } from "../../../server/core/storage/tables.
 import { frameAt } from "../../../server/core/wal/frame-codec.ts";
 import { decodeSegmentHeader, segmentDataStart } from "../../../server/core/wal/segment.ts";
 import { WalError } from "../../../server/core/wal/wal-error.ts";
-import { loadIdentity, StartError } from "../../../server/datadir/identity.ts";
+import { loadIdentity, StartError } from "../../../server/lifecycle/datadir/identity.ts";
 import { noMetrics } from "../../../server/lib/metrics/metrics.ts";
 import { createRandom } from "../../../server/lib/random.ts";
 import { systemClock } from "../../../server/lib/system/system-clock.ts";

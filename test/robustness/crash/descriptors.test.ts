@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { connect, type Socket } from "node:net";
 import { type TestContext, test } from "node:test";
-import { StartError } from "../../../server/datadir/identity.ts";
+import { StartError } from "../../../server/lifecycle/datadir/identity.ts";
 import { connectionLimits } from "../../../server/member/connection-limits.ts";
 import { tempDir } from "../../support/temp-dir.ts";
 import { openWire } from "../../support/wire.ts";

@@ -4,14 +4,14 @@ import { spawnSync } from "node:child_process";
 import { lstatSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
-import { DataDirLockedError, type LockPlatform, lockDir } from "../../../server/datadir/dir-lock.ts";
+import { DataDirLockedError, type LockPlatform, lockDir } from "../../../server/lifecycle/datadir/dir-lock.ts";
 import { systemClock } from "../../../server/lib/system/system-clock.ts";
 import { launch, type TestProcess } from "../../support/process.ts";
 import { tempDir } from "../../support/temp-dir.ts";
 import { VirtualClock } from "../../support/virtual-clock.ts";
 
 const program = `
-  import { lockDir } from ${JSON.stringify(new URL("../../../server/datadir/dir-lock.js", import.meta.url).href)};
+  import { lockDir } from ${JSON.stringify(new URL("../../../server/lifecycle/datadir/dir-lock.js", import.meta.url).href)};
   import { systemClock } from ${JSON.stringify(new URL("../../../server/lib/system/system-clock.js", import.meta.url).href)};
   setInterval(() => undefined, 1000);
   try {

@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { existsSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
-import { cleanEnvironment, runQuorate } from "../../e2e/cli/run-program.ts";
+import { cleanEnvironment, runQuorate } from "../../tools/cli/run-program.ts";
 import { type MemberSpec, memberFlags, planMembers } from "../../support/members.ts";
 import { quorateProgram } from "../../support/paths.ts";
 import { launchNode, type TestProcess } from "../../support/process.ts";

@@ -4,7 +4,7 @@ import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { Mutex } from "../../../recipes/index.ts";
 import { type Client, connect, QuorateError } from "../../../sdk/index.ts";
-import { cleanEnvironment, runInProcess } from "../../e2e/cli/run-program.ts";
+import { cleanEnvironment, runInProcess } from "../../tools/cli/run-program.ts";
 import { type MemberSpec, memberFlags, planMembers } from "../../support/members.ts";
 import { quorateProgram } from "../../support/paths.ts";
 import { launchNode, type TestProcess } from "../../support/process.ts";

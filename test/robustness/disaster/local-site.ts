@@ -4,7 +4,7 @@ import { rmSync } from "node:fs";
 import { join } from "node:path";
 import { connect } from "../../../sdk/index.ts";
 import type { RunningMember } from "../../../server/server.ts";
-import { runInProcess } from "../../e2e/cli/run-program.ts";
+import { runInProcess } from "../../tools/cli/run-program.ts";
 import { startLocalMember } from "../../support/local-member.ts";
 import { freeUrls, identityFlags, memberFlags } from "../../support/members.ts";
 import type { Site } from "./drill.ts";

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { rmSync } from "node:fs";
 import { join } from "node:path";
-import { runInProcess } from "../../e2e/cli/run-program.ts";
+import { runInProcess } from "../../tools/cli/run-program.ts";
 import { asTerminal, joinFlagsOf, SecureCluster } from "../../support/secure-cluster.ts";
 import { diagnose, runAdvice } from "./doctor-cluster.ts";
 

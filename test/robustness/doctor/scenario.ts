@@ -2,7 +2,7 @@
 // cluster has recovered.
 import assert from "node:assert/strict";
 import { after, describe, test } from "node:test";
-import type { Finding } from "../../../server/tools/diagnostics/index.ts";
+import type { Finding } from "../../../tools/diagnostics/index.ts";
 import { isLongRun } from "../../support/iterations.ts";
 import type { Requirement } from "../../support/requirements.ts";
 import { DoctorCluster, type DoctorClusterOptions } from "./doctor-cluster.ts";

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { readdirSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import type { Client } from "../../../sdk/index.ts";
-import { runInProcess } from "../../e2e/cli/run-program.ts";
+import { runInProcess } from "../../tools/cli/run-program.ts";
 import type { DoctorCluster } from "./doctor-cluster.ts";
 import { memberDown } from "./member-scenarios.ts";
 import { quoted, type Scenario } from "./scenario.ts";

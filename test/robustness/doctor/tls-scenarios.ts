@@ -1,6 +1,6 @@
 // Certificates that expire, and clients whose TLS or auth flags do not match the cluster.
 import assert from "node:assert/strict";
-import type { Finding } from "../../../server/tools/diagnostics/index.ts";
+import type { Finding } from "../../../tools/diagnostics/index.ts";
 import type { DoctorCluster } from "./doctor-cluster.ts";
 import { quoted, type Scenario } from "./scenario.ts";
 

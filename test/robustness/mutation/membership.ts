@@ -1,7 +1,7 @@
 // Mutants of joining, promotion and replacement. The simulator's join scenario kills them.
 import type { Mutant } from "./mutant.ts";
 
-const joiner = "server/bootstrap/join.ts";
+const joiner = "server/lifecycle/bootstrap/join.ts";
 const handler = "server/core/replica/membership/join-handler.ts";
 const autopilot = "server/core/replica/membership/autopilot.ts";
 

@@ -23,7 +23,7 @@ const ownBuild = new URL("../../../", import.meta.url);
 const buildDir = fileURLToPath(ownBuild);
 
 /**
- * Applies all named mutants to one build and returns its root: `new URL("server/cli/main.js", mutate(names))`. With no
+ * Applies all named mutants to one build and returns its root: `new URL("tools/cli/main.js", mutate(names))`. With no
  * names, returns the unmodified build.
  * @throws Error if a name is unknown, or the text to replace does not occur exactly once.
  */
@@ -101,7 +101,7 @@ function compile(dir: string): void {
 
 /** Lists the runtime files of the build, relative to its root. */
 function compiledFiles(): string[] {
-  return ["server", "sdk", "recipes", "proto", "test"].flatMap((top) =>
+  return ["server", "tools", "sdk", "recipes", "proto", "test"].flatMap((top) =>
     readdirSync(join(buildDir, top), { withFileTypes: true, recursive: true })
       .filter(({ name }) => /\.(js|binpb)$/.test(name) && !/\.([a-z]+-)?test\.js$/.test(name))
       .map((entry) => relative(buildDir, join(entry.parentPath, entry.name))),

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { once } from "node:events";
 import { get } from "node:https";
 import type { TestContext } from "node:test";
-import { csrfHeader } from "../../../server/tools/console/http/request-guard.ts";
+import { csrfHeader } from "../../../tools/console/http/request-guard.ts";
 import { TestPki } from "../../server/transport/support/certificates.ts";
 import { freePorts } from "../../support/free-ports.ts";
 import { host, launchProgram, type ManagedMember, password } from "./deployment.ts";

@@ -3,7 +3,7 @@ import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import type { TestContext } from "node:test";
 import { type Client, connect } from "../../../sdk/index.ts";
-import { cleanEnvironment } from "../../e2e/cli/run-program.ts";
+import { cleanEnvironment } from "../../tools/cli/run-program.ts";
 import { callAuth } from "../../server/services/auth/open-streams.ts";
 import { type CertificateFiles, TestPki } from "../../server/transport/support/certificates.ts";
 import { freePorts } from "../../support/free-ports.ts";

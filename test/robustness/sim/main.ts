@@ -1,6 +1,6 @@
 // `npm run sim` runs the simulations. arguments.ts describes its options.
 
-import { ProgressBar } from "../../../server/cli/client/progress-bar.ts";
+import { ProgressBar } from "../../../tools/cli/client/progress-bar.ts";
 import { mutate } from "../mutation/mutate.ts";
 import { parseSimArguments, type SimArguments } from "./arguments.ts";
 import { killMutants } from "./mutants.ts";

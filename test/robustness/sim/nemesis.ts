@@ -5,7 +5,7 @@ import type { Message } from "../../../server/core/raft/message.ts";
 import { ReplicaError } from "../../../server/core/replica/errors.ts";
 import { rootName } from "../../../server/core/state/auth/auth-store.ts";
 import { StateError } from "../../../server/core/state/errors.ts";
-import type { InitialPeer } from "../../../server/datadir/identity.ts";
+import type { InitialPeer } from "../../../server/lifecycle/datadir/identity.ts";
 import type { Random } from "../../../server/lib/random.ts";
 import { giveFalseHints, rejectConnections, resetConnections } from "./connection-faults.ts";
 import { corruptWal } from "./corrupt-wal.ts";

@@ -1,5 +1,5 @@
 // A simulated cluster with its network, oracle and trace. A scenario adds clients and faults, and runs it.
-import type { InitialPeer } from "../../../server/datadir/identity.ts";
+import type { InitialPeer } from "../../../server/lifecycle/datadir/identity.ts";
 import { assert } from "../../../server/lib/assert.ts";
 import type { Random } from "../../../server/lib/random.ts";
 import type { Operation } from "../linearizability/operation.ts";

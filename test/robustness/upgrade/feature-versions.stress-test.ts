@@ -10,7 +10,7 @@ import { supportedFeatureVersions } from "../../../server/core/state/feature-ver
 import { readCheckedJson, writeCheckedJson } from "../../../server/lib/checked-json.ts";
 import { systemDisk } from "../../../server/lib/system/system-disk.ts";
 import { productVersion } from "../../../server/version.ts";
-import { runInProcess } from "../../e2e/cli/run-program.ts";
+import { runInProcess } from "../../tools/cli/run-program.ts";
 import { contentOf } from "../../support/local-member.ts";
 import { type MemberSpec, planMembers } from "../../support/members.ts";
 import { createMember } from "../../support/server-under-test.ts";
@@ -50,7 +50,7 @@ const [nextBuild, tooNewBuild, withoutGate, withoutPeerCheck] = buildWithEdits([
     ...nextRelease(min),
     { file: "server/member/feature-version-monitor.ts", line: "maxVersionOf(id) ??", broken: "maxVersion ??" },
   ],
-]).map((top) => ({ program: fileURLToPath(new URL("server/cli/main.js", top)) })) as [Build, Build, Build, Build];
+]).map((top) => ({ program: fileURLToPath(new URL("tools/cli/main.js", top)) })) as [Build, Build, Build, Build];
 const held = [`--max-feature-version=${current}`];
 
 const writeNewEntryKind = ({ clientUrl }: MemberSpec) =>

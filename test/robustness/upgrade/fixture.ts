@@ -4,7 +4,7 @@ import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { bytesCodec, type Client, type ClientOptions } from "../../../sdk/index.ts";
 import { caFileOf, leafFileOf } from "../../../server/pki/pki-paths.ts";
-import { cleanEnvironment } from "../../e2e/cli/run-program.ts";
+import { cleanEnvironment } from "../../tools/cli/run-program.ts";
 import { type MemberUrls, memberFlags } from "../../support/members.ts";
 import { quorateProgram, repositoryRoot } from "../../support/paths.ts";
 import { launch, type TestProcess } from "../../support/process.ts";

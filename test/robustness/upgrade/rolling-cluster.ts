@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import type { TestContext } from "node:test";
 import { ClientError, Status } from "nice-grpc";
-import { readMemberMetrics } from "../../../server/tools/diagnostics/member-metrics.ts";
+import { readMemberMetrics } from "../../../tools/diagnostics/member-metrics.ts";
 import { type MemberSpec, planMembers } from "../../support/members.ts";
 import { createMember, type ServerUnderTest } from "../../support/server-under-test.ts";
 import { tempDir } from "../../support/temp-dir.ts";

@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { userAgent } from "../../../sdk/connection/connection-options.ts";
 import { requiredFeatureVersions, supportedFeatureVersions } from "../../../server/core/state/feature-version.ts";
-import { currentFormat } from "../../../server/datadir/identity.ts";
+import { currentFormat } from "../../../server/lifecycle/datadir/identity.ts";
 import { decodeHello, decodeHelloResponse } from "../../../server/peers/hello.ts";
 import { productVersion } from "../../../server/version.ts";
 import { repositoryRoot } from "../../support/paths.ts";

@@ -4,7 +4,7 @@ import { syncBuiltinESMExports } from "node:module";
 import os from "node:os";
 import { resolve } from "node:path";
 import { supportedFeatureVersions } from "../../../server/core/state/feature-version.ts";
-import { currentFormat } from "../../../server/datadir/identity.ts";
+import { currentFormat } from "../../../server/lifecycle/datadir/identity.ts";
 
 const hostName = os.hostname();
 // Locks, elections and registrations store the host name, which the recipes may read as they load.

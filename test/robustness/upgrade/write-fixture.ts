@@ -5,8 +5,8 @@ import { mkdtempSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { type Client, type ClientOptions, connect } from "../../../sdk/index.ts";
-import { guardName, lockFileNames } from "../../../server/datadir/dir-lock.ts";
-import { cleanEnvironment, longTimeouts } from "../../e2e/cli/run-program.ts";
+import { guardName, lockFileNames } from "../../../server/lifecycle/datadir/dir-lock.ts";
+import { cleanEnvironment, longTimeouts } from "../../tools/cli/run-program.ts";
 import { freeUrls } from "../../support/members.ts";
 import { quorateProgram, repositoryRoot } from "../../support/paths.ts";
 import { mustRun } from "../../support/process.ts";

@@ -6,10 +6,10 @@ import { AuthenticateResponse, MemberListResponse, WatchResponse } from "../../.
 import { LineageResponse } from "../../../proto/gen/quoratepb/lineage.ts";
 import { Mutex } from "../../../recipes/index.ts";
 import { type Client, type ClientOptions, connect } from "../../../sdk/index.ts";
-import { publish } from "../../../server/bootstrap/publish.ts";
+import { publish } from "../../../server/lifecycle/bootstrap/publish.ts";
 import { silentLogger } from "../../../server/lib/logger.ts";
 import type { SimMember } from "../../robustness/sim/sim-member.ts";
-import { startProxy } from "../../server/tools/proxy/support.ts";
+import { startProxy } from "../../tools/proxy/support.ts";
 import { startLocalMember } from "../../support/local-member.ts";
 import { targets } from "../../support/server-under-test.ts";
 import { type Simulation, simulate } from "../../support/simulation.ts";

@@ -5,8 +5,8 @@ import { listEndpoints, parseAddress } from "../../../sdk/connection/address.ts"
 import { type Duration, toMs } from "../../../sdk/duration.ts";
 import { clientOptionsFromEnv } from "../../../sdk/index.ts";
 import { parseSizeBytes } from "../../../sdk/internal/value-syntax.ts";
-import { FlagValues } from "../../../server/cli/client/flag-values.ts";
-import { globalFlags } from "../../../server/cli/client/global-flags.ts";
+import { FlagValues } from "../../../tools/cli/client/flag-values.ts";
+import { globalFlags } from "../../../tools/cli/client/global-flags.ts";
 import { fc } from "../../support/fast-check.ts";
 
 const padding = fc.constantFrom("", " ", "\t", "\r", "\n", "\r\n", "\u00a0", "\uFEFF");

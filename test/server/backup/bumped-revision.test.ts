@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
 import { connect } from "../../../sdk/index.ts";
-import { runInProcess } from "../../e2e/cli/run-program.ts";
+import { runInProcess } from "../../tools/cli/run-program.ts";
 import { quorate } from "../../robustness/disaster/local-site.ts";
 import { startLocalMember } from "../../support/local-member.ts";
 import { programPath, requires } from "../../support/requirements.ts";

@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { Mutex, openSession } from "../../../recipes/everything.ts";
 import { type Client, connect } from "../../../sdk/index.ts";
-import { resolveConfig } from "../../../server/cli/serve/resolve-config.ts";
+import { resolveConfig } from "../../../tools/cli/serve/resolve-config.ts";
 import { lineageOf } from "../../../server/core/state/cluster/lineage.ts";
 import { currentGeneration } from "../../../server/core/storage/generations.ts";
 import { LmdbStore } from "../../../server/core/storage/lmdb-store.ts";

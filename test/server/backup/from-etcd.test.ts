@@ -6,7 +6,7 @@ import { dirname, join } from "node:path";
 import { test } from "node:test";
 import { Mutex, Registry } from "../../../recipes/index.ts";
 import { connect, QuorateError } from "../../../sdk/index.ts";
-import { runInProcess } from "../../e2e/cli/run-program.ts";
+import { runInProcess } from "../../tools/cli/run-program.ts";
 import { quorate, startLocalSite } from "../../robustness/disaster/local-site.ts";
 import { iterations } from "../../support/iterations.ts";
 import { startLocalMember } from "../../support/local-member.ts";

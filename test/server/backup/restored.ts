@@ -4,7 +4,7 @@ import { join } from "node:path";
 import type { TestContext } from "node:test";
 import { BboltWriter } from "../../../server/backup/bbolt/file-writer.ts";
 import { exportedTables, SnapshotExporter } from "../../../server/backup/snapshot-export.ts";
-import { type RestoreOptions, restoreMember } from "../../../server/bootstrap/restore.ts";
+import { type RestoreOptions, restoreMember } from "../../../server/lifecycle/bootstrap/restore.ts";
 import { StateMachine } from "../../../server/core/state/state-machine.ts";
 import { BufferedBackend } from "../../../server/core/storage/buffered-backend.ts";
 import { LmdbStore } from "../../../server/core/storage/lmdb-store.ts";

@@ -16,7 +16,7 @@ import { connect } from "../../../sdk/index.ts";
 import { DirectoryStore } from "../../../server/backup/directory-store.ts";
 import { backupNameOf, parseBackupName } from "../../../server/backup/location.ts";
 import { maxCheckIntervalMs } from "../../../server/backup/scheduler.ts";
-import { runInProcess } from "../../e2e/cli/run-program.ts";
+import { runInProcess } from "../../tools/cli/run-program.ts";
 import { iterations } from "../../support/iterations.ts";
 import { LocalCluster } from "../../support/local-cluster.ts";
 import { tempDir } from "../../support/temp-dir.ts";

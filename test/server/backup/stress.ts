@@ -10,7 +10,7 @@ import { createHistogram, type Histogram } from "node:perf_hooks";
 import { type Client, connect, op } from "../../../sdk/index.ts";
 import { CorruptFileError } from "../../../server/backup/bbolt/file-reader.ts";
 import { digestOf } from "../../../server/backup/snapshot-file.ts";
-import { ProgressBar } from "../../../server/cli/client/progress-bar.ts";
+import { ProgressBar } from "../../../tools/cli/client/progress-bar.ts";
 import type { Clock } from "../../../server/lib/clock.ts";
 import { systemClock } from "../../../server/lib/system/system-clock.ts";
 import { quorateProgram } from "../../support/paths.ts";

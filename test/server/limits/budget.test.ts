@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
 import { WatchResponse } from "../../../proto/gen/etcdserverpb/rpc.ts";
 import { type Client, op, QuorateError } from "../../../sdk/index.ts";
-import { resolveConfig } from "../../../server/cli/serve/resolve-config.ts";
+import { resolveConfig } from "../../../tools/cli/serve/resolve-config.ts";
 import { defaultMemoryBudgetBytes, MemberMemory, minMemoryBudgetBytes } from "../../../server/member/memory.ts";
 import { fill } from "../../support/fill.ts";
 import { quorateTarget, type ServerUnderTest } from "../../support/server-under-test.ts";

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { join } from "node:path";
 import type { TestContext } from "node:test";
 import { type Client, connect } from "../../../sdk/index.ts";
-import { resolveConfig } from "../../../server/cli/serve/resolve-config.ts";
+import { resolveConfig } from "../../../tools/cli/serve/resolve-config.ts";
 import { StorageError } from "../../../server/core/storage/backend.ts";
 import { silentLogger } from "../../../server/lib/logger.ts";
 import type { Env } from "../../../server/member/env.ts";

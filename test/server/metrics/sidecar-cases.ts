@@ -5,9 +5,9 @@ import { discoveryDescriptions } from "../../../server/lib/metrics/metric-descri
 import { PrometheusMetrics } from "../../../server/lib/metrics/prometheus-metrics.ts";
 import { startTestServer } from "../../../server/testing/index.ts";
 import { TcpProxy } from "../../support/tcp-proxy.ts";
-import { ask, startDns } from "../tools/discovery/dns-support.ts";
-import { type Discovery, goValue, startDiscovery } from "../tools/discovery/http-support.ts";
-import { startProxy } from "../tools/proxy/support.ts";
+import { ask, startDns } from "../../tools/discovery/dns-support.ts";
+import { type Discovery, goValue, startDiscovery } from "../../tools/discovery/http-support.ts";
+import { startProxy } from "../../tools/proxy/support.ts";
 import { clientOptions } from "./fixture.ts";
 import type { Scenario } from "./scenario.ts";
 

@@ -3,9 +3,9 @@ import assert from "node:assert/strict";
 import { cpSync, existsSync, rmSync } from "node:fs";
 import { basename } from "node:path";
 import { test } from "node:test";
-import { readEndpoints } from "../../../server/cli/credentials/local-credentials.ts";
+import { readEndpoints } from "../../../tools/cli/credentials/local-credentials.ts";
 import { caDirOf, caFileOf } from "../../../server/pki/pki-paths.ts";
-import { runInProcess } from "../../e2e/cli/run-program.ts";
+import { runInProcess } from "../../tools/cli/run-program.ts";
 import { waitFor } from "../../support/wait.ts";
 import { asRoot, ManagedCluster, mustRunCli, type Node, untilVoter } from "./managed-cluster.ts";
 

@@ -10,7 +10,7 @@ import { text } from "node:stream/consumers";
 import { mock } from "node:test";
 import { setImmediate } from "node:timers/promises";
 import { connect } from "node:tls";
-import { resolveConfig } from "../../../server/cli/serve/resolve-config.ts";
+import { resolveConfig } from "../../../tools/cli/serve/resolve-config.ts";
 import type { Clock } from "../../../server/lib/clock.ts";
 import type { Logger } from "../../../server/lib/logger.ts";
 import { systemClock } from "../../../server/lib/system/system-clock.ts";
@@ -20,7 +20,7 @@ import { renewalCheckIntervalMs } from "../../../server/pki/managed-pki.ts";
 import { PkiDir } from "../../../server/pki/pki-dir.ts";
 import { caFileOf, leafFileOf } from "../../../server/pki/pki-paths.ts";
 import { type OpenMember, startMemberOn } from "../../../server/server.ts";
-import { runInProcess } from "../../e2e/cli/run-program.ts";
+import { runInProcess } from "../../tools/cli/run-program.ts";
 import { freePorts } from "../../support/free-ports.ts";
 import { waitFor } from "../../support/wait.ts";
 

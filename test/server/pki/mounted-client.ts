@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { statSync, utimesSync } from "node:fs";
 import { clientOptionsFromEnv, connect } from "../../../sdk/index.ts";
 import { systemClock } from "../../../sdk/internal/clock.ts";
-import { updateFile } from "../../../server/cli/config/rendered-file.ts";
+import { updateFile } from "../../../tools/cli/config/rendered-file.ts";
 
 const [context, rendered, full, offsetMs] = process.argv.slice(2) as [string, string, string, string];
 const clock = { ...systemClock, wallMs: () => Date.now() + Number(offsetMs) };

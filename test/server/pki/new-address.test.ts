@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { existsSync, readdirSync, readFileSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
-import { localRejoinFile, readRejoinFile } from "../../../server/bootstrap/rejoin-file.ts";
+import { localRejoinFile, readRejoinFile } from "../../../server/lifecycle/bootstrap/rejoin-file.ts";
 import { credentialSetting } from "../../../server/core/replica/membership/records.ts";
 import { systemDisk } from "../../../server/lib/system/system-disk.ts";
 import { sendNewMemberRequest } from "../../../server/peers/join-exchange.ts";

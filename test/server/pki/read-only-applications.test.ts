@@ -9,7 +9,7 @@ import { test } from "node:test";
 import { z } from "zod";
 import { clusterSource, connectService, loadConfig, startShards, watchShards } from "../../../recipes/index.ts";
 import { type Client, clientOptionsFromEnv, connect } from "../../../sdk/index.ts";
-import { runInProcess } from "../../e2e/cli/run-program.ts";
+import { runInProcess } from "../../tools/cli/run-program.ts";
 import { waitFor } from "../../support/wait.ts";
 import { asRoot, ManagedCluster } from "./managed-cluster.ts";
 

@@ -20,7 +20,7 @@ import { credentialOf, revocationPrefix, revokedFromMs } from "../../../server/p
 import { RevocationStore } from "../../../server/pki/revocation-store.ts";
 import { createAuthority, signLeaf } from "../../../server/pki/x509.ts";
 import { dayMs, generateKeys, keyPem } from "../../../server/transport/tls/x509-library.ts";
-import { runInProcess } from "../../e2e/cli/run-program.ts";
+import { runInProcess } from "../../tools/cli/run-program.ts";
 import { waitFor } from "../../support/wait.ts";
 import { asRoot, ManagedCluster, mustRunCli, type Node } from "./managed-cluster.ts";
 

@@ -7,19 +7,19 @@ import { existsSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { connect } from "node:tls";
-import { resolveConfig } from "../../../server/cli/serve/resolve-config.ts";
+import { resolveConfig } from "../../../tools/cli/serve/resolve-config.ts";
 import { leafFileOf } from "../../../server/pki/pki-paths.ts";
 import { startTestServer } from "../../../server/testing/index.ts";
 import { createSelfSigned } from "../../../server/transport/tls/self-signed.ts";
 import { dayMs } from "../../../server/transport/tls/x509-library.ts";
-import { cleanEnvironment, runInProcess } from "../../e2e/cli/run-program.ts";
+import { cleanEnvironment, runInProcess } from "../../tools/cli/run-program.ts";
 import { freePorts } from "../../support/free-ports.ts";
 import { VirtualNetwork } from "../../support/network-namespaces.ts";
 import { quorateProgram } from "../../support/paths.ts";
 import { launchNode } from "../../support/process.ts";
 import { tempDir } from "../../support/temp-dir.ts";
 import { waitFor } from "../../support/wait.ts";
-import { localitiesOf, XdsClient } from "../tools/discovery/xds-support.ts";
+import { localitiesOf, XdsClient } from "../../tools/discovery/xds-support.ts";
 import { asRoot, ManagedCluster } from "./managed-cluster.ts";
 
 const launchQuorate = (home: string, ...args: string[]) =>

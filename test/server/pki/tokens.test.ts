@@ -4,7 +4,7 @@ import { test } from "node:test";
 import { formatJoinToken, generateJoinToken, listTokens, verifyJoinToken } from "../../../server/pki/join-token.ts";
 import { registerJoinToken } from "../../../server/pki/token-store.ts";
 import type { OpenMember } from "../../../server/server.ts";
-import { runInProcess } from "../../e2e/cli/run-program.ts";
+import { runInProcess } from "../../tools/cli/run-program.ts";
 import { startLocalMember } from "../../support/local-member.ts";
 import { tempDir } from "../../support/temp-dir.ts";
 

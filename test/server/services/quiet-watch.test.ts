@@ -4,7 +4,7 @@ import { test } from "node:test";
 import { connect } from "../../../sdk/index.ts";
 import { firstEventOf, untilCompacted } from "../../support/resume-watch.ts";
 import { quorateTarget } from "../../support/server-under-test.ts";
-import { startProxy } from "../tools/proxy/support.ts";
+import { startProxy } from "../../tools/proxy/support.ts";
 
 for (const flag of ["--history-retention=1s", "--auto-compaction-retention=1s"]) {
   test(`with ${flag}, only the watches that have missed an event are cancelled`, async (t) => {

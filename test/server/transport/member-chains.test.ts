@@ -12,7 +12,7 @@ import { dial } from "../../../server/peers/dial.ts";
 import { encodeHello, encodeRejection, type Hello } from "../../../server/peers/hello.ts";
 import { peerClientTls } from "../../../server/peers/peer-tls.ts";
 import { unversioned } from "../../../server/peers/peer-versions.ts";
-import { readCertificate } from "../../../server/tools/diagnostics/read-certificate.ts";
+import { readCertificate } from "../../../tools/diagnostics/read-certificate.ts";
 import { freePorts } from "../../support/free-ports.ts";
 import { waitFor } from "../../support/wait.ts";
 import { callAuth } from "../services/auth/open-streams.ts";

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Queue, Topic } from "../../../../recipes/index.ts";
 import { type Client, op } from "../../../../sdk/index.ts";
-import { checkQueueProgress } from "../../../../server/tools/diagnostics/doctor/queues.ts";
+import { checkQueueProgress } from "../../../../tools/diagnostics/doctor/queues.ts";
 import { waitFor } from "../../../support/wait.ts";
 import { eachTarget, keysBelow } from "../../support.ts";
 import { assertDelivers, emptyCounts } from "./queue-support.ts";

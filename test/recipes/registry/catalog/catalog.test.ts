@@ -6,7 +6,7 @@ import { test } from "node:test";
 import { type Catalog, Registry } from "../../../../recipes/index.ts";
 import { inspectLeasedInstances } from "../../../../recipes/internal.ts";
 import { TimeoutError } from "../../../../sdk/index.ts";
-import { summarizeServices } from "../../../../server/cli/service/summary.ts";
+import { summarizeServices } from "../../../../tools/cli/service/summary.ts";
 import { rejection } from "../../../sdk/harness.ts";
 import { waitFor } from "../../../support/wait.ts";
 import { connectThroughProxy, eachTarget } from "../../support.ts";

@@ -66,4 +66,4 @@ process.on("SIGIO", () => {
   offsetMs = offsetMs > 0 ? -jumpMs : jumpMs;
 });
 
-await import("../../../../server/cli/main.ts");
+await import("../../../../tools/cli/main.ts");

@@ -16,7 +16,7 @@ import type {
   UnaryRequest,
 } from "../../../../sdk/internal/transport.ts";
 import { Snapshots } from "../../../../server/backup/snapshots.ts";
-import { beginHistory } from "../../../../server/bootstrap/publish.ts";
+import { beginHistory } from "../../../../server/lifecycle/bootstrap/publish.ts";
 import { silentLogger as logger } from "../../../../server/lib/logger.ts";
 import { noMetrics as metrics } from "../../../../server/lib/metrics/metrics.ts";
 import type { Random } from "../../../../server/lib/random.ts";

@@ -5,7 +5,7 @@ import { Election, Mutex, Queue } from "../../../../recipes/index.ts";
 import { type Client, connect } from "../../../../sdk/index.ts";
 import { LmdbStore } from "../../../../server/core/storage/lmdb-store.ts";
 import { systemDisk } from "../../../../server/lib/system/system-disk.ts";
-import { runInProcess } from "../../../e2e/cli/run-program.ts";
+import { runInProcess } from "../../../tools/cli/run-program.ts";
 import { iterations } from "../../../support/iterations.ts";
 import { LocalCluster } from "../../../support/local-cluster.ts";
 import { waitFor } from "../../../support/wait.ts";

@@ -10,7 +10,7 @@ import type { ApplyOutcome } from "../../../../server/core/state/outcome.ts";
 import { decodePut } from "../../../../server/core/state/request-codec.ts";
 import type { StorageErrorCode } from "../../../../server/core/storage/backend.ts";
 import { createMemoryImage, MemoryStore } from "../../../../server/core/storage/memory-store.ts";
-import { toInitialMember } from "../../../../server/datadir/identity.ts";
+import { toInitialMember } from "../../../../server/lifecycle/datadir/identity.ts";
 import type { Clock, Timer } from "../../../../server/lib/clock.ts";
 import { silentLogger } from "../../../../server/lib/logger.ts";
 import { noMetrics } from "../../../../server/lib/metrics/metrics.ts";

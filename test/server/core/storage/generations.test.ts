@@ -9,7 +9,7 @@ import { type TestContext, test } from "node:test";
 import { Worker } from "node:worker_threads";
 import { LmdbStore } from "../../../../server/core/storage/lmdb-store.ts";
 import { maxTableKeyBytes, tableNames } from "../../../../server/core/storage/tables.ts";
-import { writeOriginalIdentity } from "../../../../server/datadir/identity.ts";
+import { writeOriginalIdentity } from "../../../../server/lifecycle/datadir/identity.ts";
 import { readCheckedJson, writeCheckedJson } from "../../../../server/lib/checked-json.ts";
 import { noMetrics } from "../../../../server/lib/metrics/metrics.ts";
 import { systemClock } from "../../../../server/lib/system/system-clock.ts";

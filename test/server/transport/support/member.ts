@@ -1,5 +1,5 @@
 // Starts member processes and CLI clients for transport tests.
-import { type ProcessResult, runProgram, runQuorate } from "../../../e2e/cli/run-program.ts";
+import { type ProcessResult, runProgram, runQuorate } from "../../../tools/cli/run-program.ts";
 import { freePorts } from "../../../support/free-ports.ts";
 import { quorateProgram } from "../../../support/paths.ts";
 import { programPath } from "../../../support/requirements.ts";

@@ -3,7 +3,7 @@
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { ProgressBar } from "../../../../../server/cli/client/progress-bar.ts";
+import { ProgressBar } from "../../../../../tools/cli/client/progress-bar.ts";
 import { runFuzz } from "./run.ts";
 
 const count = Number(process.argv[2] ?? 300_000);

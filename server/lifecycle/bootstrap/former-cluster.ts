@@ -1,0 +1,93 @@
+// A founding member that has lost both its data and its rejoin file, as a recreated container does, has one sign left
+// that its cluster exists: the other members keep dialing its peer URL.
+import { join } from "node:path";
+import type { MemberConfig } from "../../config.ts";
+import { areLoopback, isValidPeerUrl } from "../../core/replica/membership/peer-urls.ts";
+import { StartError } from "../datadir/identity.ts";
+import { readCheckedJson, writeCheckedJson } from "../../lib/checked-json.ts";
+import type { Clock } from "../../lib/clock.ts";
+import type { Disk } from "../../lib/disk.ts";
+import type { Logger } from "../../lib/logger.ts";
+import { sleep } from "../../lib/sleep.ts";
+import type { Hello } from "../../peers/hello.ts";
+import { peerTimeouts } from "../../peers/timeouts.ts";
+import type { RejoinRecord } from "./rejoin-file.ts";
+
+/** What a member without data knows about the cluster that it belonged to. */
+export interface FormerCluster
+  extends Pick<RejoinRecord, "clusterId" | "peerUrls">,
+    Partial<Pick<RejoinRecord, "memberId" | "credential" | "own">> {
+  /** How to leave that cluster instead of rejoining it. */
+  readonly remedy: string;
+}
+
+type FounderConfig = Pick<MemberConfig, "join" | "initialCluster" | "initialClusterState" | "initialAdvertisePeerUrls">;
+
+export interface FormerClusterOptions {
+  readonly config: FounderConfig & Pick<MemberConfig, "electionTimeoutMs">;
+  readonly disk: Disk;
+  /** The member directory. */
+  readonly dir: string;
+  /** Reports the handshakes on the peer URLs, until the returned function is called. */
+  readonly listen: (onHello: (hello: Hello) => void) => Promise<() => Promise<void>>;
+  readonly clock: Clock;
+  readonly logger: Logger;
+  readonly signal: AbortSignal;
+}
+
+/** Covers a whole cycle of a peer's reconnection attempts: its dial timeout and its longest backoff. */
+export const redialCycleMs = (electionTimeoutMs: number): number => peerTimeouts(electionTimeoutMs).dialMs + 1000;
+const maxPeerUrls = 32;
+const fileName = "former-cluster.json";
+
+/** Whether these flags make a member with an empty data directory found a cluster without consulting another member. */
+export const bootstrapsSingleMember = ({ join, initialClusterState, initialCluster }: FounderConfig): boolean =>
+  join === undefined && initialClusterState === "new" && initialCluster.length === 1;
+
+/** Whether the member must listen for former peers before it founds a cluster. One on localhost starts at once. */
+export const mayHaveFormerPeers = (config: FounderConfig): boolean =>
+  bootstrapsSingleMember(config) && !areLoopback(config.initialAdvertisePeerUrls);
+
+/**
+ * Returns the cluster whose members dial this one, if any. The result is stored in the data directory, because they
+ * stop dialing in the middle of the rejoin, when the former member is removed.
+ *
+ * @throws StartError
+ */
+export async function findFormerCluster(options: FormerClusterOptions): Promise<FormerCluster | undefined> {
+  const { config, disk, dir, clock, logger, signal } = options;
+  const path = join(dir, fileName);
+  const remedy = `stop the other members or remove this one from their cluster, and delete ${path}`;
+  if (disk.list(dir).includes(fileName)) {
+    try {
+      return { ...(readCheckedJson(disk, path) as FormerCluster), remedy };
+    } catch (cause) {
+      const message = `failed to read ${path}: ${(cause as Error).message}; delete it and start with --join`;
+      throw new StartError(message, { cause });
+    }
+  }
+  if (!mayHaveFormerPeers(config)) return undefined;
+  const waitMs = redialCycleMs(config.electionTimeoutMs);
+  logger.log("info", "listening for members of an existing cluster before founding one", { "wait-ms": waitMs });
+  let clusterId: bigint | undefined;
+  const peerUrls = new Set<string>();
+  const close = await options.listen((hello) => {
+    if (hello.purpose === "members") return;
+    for (const url of hello.peerUrls) {
+      if (!isValidPeerUrl(url) || config.initialAdvertisePeerUrls.includes(url)) continue;
+      clusterId ??= hello.clusterId;
+      if (hello.clusterId === clusterId && peerUrls.size < maxPeerUrls) peerUrls.add(url);
+    }
+  });
+  await sleep(clock, waitMs, signal);
+  await close();
+  signal.throwIfAborted();
+  if (clusterId === undefined) return undefined;
+  const found = { clusterId: clusterId.toString(16), peerUrls: [...peerUrls] };
+  await writeCheckedJson(disk, dir, path, found);
+  logger.log("warn", "members of an existing cluster are dialing this one; rejoining instead of founding a cluster", {
+    "cluster-id": found.clusterId,
+    "peer-urls": found.peerUrls,
+  });
+  return { ...found, remedy };
+}

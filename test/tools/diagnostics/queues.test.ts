@@ -1,0 +1,58 @@
+// Tests the doctor's findings about queues.
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import { test } from "node:test";
+import { Queue } from "../../../recipes/index.ts";
+import { runDoctor } from "../../../tools/diagnostics/index.ts";
+import { crash } from "../../recipes/experimental/queue/queue-support.ts";
+import { waitFor } from "../../support/wait.ts";
+import { eachServer } from "./each-server.ts";
+
+eachServer((world) => {
+  test("the doctor reports hung handlers, old items and dead letters", async (t) => {
+    const [client, doctor] = [await world.connect(), await world.connect()];
+    const diagnose = async (): Promise<readonly string[]> => {
+      const findings = await runDoctor(doctor, { timeoutMs: 30_000 });
+      const own = findings.filter(({ code }) => /^(queue|workloads)\./.test(code));
+      return own.map(({ code, values }) => `${values["name"]} ${code}`);
+    };
+    await new Queue(client, "delayed").add("a", { delay: "1h" });
+    await new Queue(client, "due").add("a", { delay: "1m" });
+    const hung = new Queue(client, "hung");
+    await hung.add("a");
+    await hung.take();
+    // The limit says how long a handler may take.
+    for (const [name, runTimeout] of [
+      ["long", "1h"],
+      ["overrun", "2m"],
+    ] as const) {
+      const queue = new Queue(client, name);
+      await queue.add("a");
+      const consumer = queue
+        .consume(({ signal }) => once(signal, "abort"), { runTimeout })
+        .on("warning", () => undefined);
+      t.after(() => consumer.close({ timeout: 0 }));
+      await waitFor("the handler runs", () => consumer.inFlight === 1);
+    }
+    assert.deepEqual(await diagnose(), []);
+
+    const failing = new Queue(client, "failing", { retry: { maxAttempts: 1 } });
+    await failing.add("a");
+    await (await failing.take()).fail("no");
+    await new Queue(client, "ready").add("a");
+    await new Queue(client, "stranded").add("a");
+    await crash(client, "stranded", 1);
+    const laterMs = Date.now() + 10 * 60_000;
+    t.mock.method(doctor.clock, "wallMs", () => laterMs);
+    // etcd does not record the age of a ready item.
+    const waiting = world.name === "etcd" ? "queue.idle" : "queue.waiting";
+    assert.deepEqual(await diagnose(), [
+      "due queue.waiting",
+      "failing queue.deadLetters",
+      "hung queue.slow",
+      "overrun queue.slow",
+      `ready ${waiting}`,
+      `stranded ${waiting}`,
+    ]);
+  });
+});

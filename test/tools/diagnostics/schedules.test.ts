@@ -1,0 +1,45 @@
+// The doctor's findings about schedules.
+import assert from "node:assert/strict";
+import { once as nextEvent } from "node:events";
+import { test } from "node:test";
+import { Mutex, type ScheduleContext, startSchedule } from "../../../recipes/index.ts";
+import { checkSchedules } from "../../../tools/diagnostics/doctor/schedules.ts";
+import { runDoctor } from "../../../tools/diagnostics/index.ts";
+import { eachTarget } from "../../recipes/support.ts";
+import { waitFor } from "../../support/wait.ts";
+
+eachTarget((world) => {
+  test("the doctor reports schedules that hang, have timed out or are late", async () => {
+    const client = await world.connect();
+    const prefix = world.prefix();
+    const hang = ({ signal }: ScheduleContext) => nextEvent(signal, "abort");
+    // Each schedule has missed exactly one slot, and its next one is almost a day away.
+    const slot = new Date(Date.now() - 60_000);
+    const pattern = `${slot.getUTCMinutes()} ${slot.getUTCHours()} * * *`;
+    const start = async (name: string, body: (context: ScheduleContext) => unknown, runTimeout?: number) => {
+      const since = new Date(slot.getTime() - 3_600_000);
+      await client.kv.put(prefix + name, JSON.stringify({ pattern: `${pattern} UTC`, since }));
+      const options = { gracePeriod: 1, ...(runTimeout === undefined ? {} : { runTimeout }) };
+      return startSchedule(client, prefix + name, pattern, body, options).on("failure", () => undefined);
+    };
+    await using hung = await start("hung", hang);
+    await using limited = await start("limited", hang, 1);
+    await using healthy = await start("healthy", () => undefined);
+    await using _lock = await new Mutex(client, `${prefix}lock`).acquire();
+    await waitFor("the runs", async () => {
+      const runs = await Promise.all([hung, limited, healthy].map((job) => job.lastRun()));
+      return runs.map((run) => run?.state).join() === "running,failed,done";
+    });
+    await waitFor("the doctor's finding", async () =>
+      (await runDoctor(client, { timeoutMs: 30_000 })).some(({ code }) => code === "schedule.timedOut"),
+    );
+    await limited.close();
+    const findingsAfter = async (minutes: number) =>
+      (await checkSchedules(client, Date.now() + minutes * 60_000, {})).findings
+        .map(({ code, values }) => `${code} ${String(values["name"]).slice(prefix.length)}`)
+        .sort();
+    assert.deepEqual(await findingsAfter(0), []);
+    assert.deepEqual(await findingsAfter(6), ["schedule.slow hung"]);
+    assert.deepEqual(await findingsAfter(25 * 60), ["schedule.blocked hung", "schedule.late healthy"]);
+  });
+});

@@ -1,0 +1,16 @@
+// The methods of the Quota service, which `quota`, `rate-limit` and `top` call.
+import { QuotaDefinition } from "../../../proto/gen/quoratepb/quota.ts";
+import { method } from "../../../sdk/call/methods.ts";
+import { fromBytes } from "../../../server/lib/lossless-utf8.ts";
+
+const { methods } = QuotaDefinition;
+export const quotaMethods = {
+  quotaSet: method(QuotaDefinition, methods.quotaSet, "write"),
+  rateLimitSet: method(QuotaDefinition, methods.rateLimitSet, "write"),
+  quotaList: method(QuotaDefinition, methods.quotaList, "read"),
+  topPrefixes: method(QuotaDefinition, methods.topPrefixes, "read"),
+  topClients: method(QuotaDefinition, methods.topClients, "read"),
+} as const;
+
+/** Decodes a prefix for output. `toBytes` restores bytes that are not UTF-8. */
+export const prefixText = (prefix: Uint8Array): string => fromBytes(Buffer.from(prefix));

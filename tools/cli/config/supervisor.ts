@@ -1,0 +1,120 @@
+// Runs the program of `config exec`, and restarts it when its variables change.
+import { isDeepStrictEqual } from "node:util";
+import { systemClock } from "../../../sdk/internal/clock.ts";
+import { raceTimeout } from "../../../server/lib/sleep.ts";
+import type { Environment } from "../client/flag-values.ts";
+import { Program, terminationSignals } from "../process/program.ts";
+
+export interface SupervisorOptions {
+  readonly command: readonly string[];
+  /** A restarted program that exits within this time has rejected its variables. */
+  readonly startPeriodMs: number;
+  /** Time between SIGTERM and SIGKILL. */
+  readonly stopTimeoutMs: number;
+  readonly warn: (message: string) => void;
+}
+
+/** Presents successive runs of a program as one. `ended` resolves at the first exit that is not part of a restart. */
+export class Supervisor {
+  readonly #end = Promise.withResolvers<number>();
+  readonly ended: Promise<number> = this.#end.promise;
+  readonly #options: SupervisorOptions;
+  #run: { readonly program: Program; readonly environment: Environment; readonly startedAtMs: number } | undefined;
+  #isRestarting = false;
+  /** Set once a termination signal was forwarded. No program is started after that. */
+  #stopSignal: NodeJS.Signals | undefined;
+  readonly #stopping = new AbortController();
+  #hasEnded = false;
+
+  constructor(options: SupervisorOptions) {
+    this.#options = options;
+  }
+
+  /** Aborts when a termination signal is forwarded. */
+  get stopping(): AbortSignal {
+    return this.#stopping.signal;
+  }
+
+  /** Whether a program has been started. */
+  get hasStarted(): boolean {
+    return this.#run !== undefined;
+  }
+
+  /** Whether the program may still be starting, in which case a failed health check means nothing. */
+  get isStarting(): boolean {
+    if (this.#run === undefined || this.#isRestarting) return true;
+    return performance.now() - this.#run.startedAtMs < this.#options.startPeriodMs;
+  }
+
+  forward(name: NodeJS.Signals): void {
+    if (terminationSignals.includes(name)) {
+      this.#stopSignal = name;
+      this.#stopping.abort();
+    }
+    this.#run?.program.forward(name);
+  }
+
+  /**
+   * Starts the program, or restarts it if `environment` has changed. Calls must not overlap.
+   *
+   * @throws Error if the program did not start or exited within the start period. The previous environment is then in
+   *   effect again.
+   */
+  async apply(environment: Environment): Promise<void> {
+    const previous = this.#run;
+    if (previous === undefined) return this.#endWith(await this.#start(environment));
+    if (isDeepStrictEqual(environment, previous.environment)) return;
+    if (this.#hasEnded || this.#stopSignal !== undefined) throw new Error("the program is shutting down");
+    this.#isRestarting = true;
+    try {
+      await this.#restart(previous.program, environment);
+    } catch (error) {
+      if (this.#stopSignal === undefined) await this.#restore(previous.environment);
+      throw error;
+    } finally {
+      this.#isRestarting = false;
+      this.#endWith(this.#run!.program);
+    }
+  }
+
+  async #restart(previous: Program, environment: Environment): Promise<void> {
+    const { startPeriodMs, warn } = this.#options;
+    warn("the configuration has changed; restarting the program");
+    previous.stop();
+    await previous.ended;
+    if (this.#stopSignal !== undefined) throw new Error("the program is shutting down");
+    const program = await this.#start(environment);
+    const status = await raceTimeout(systemClock, startPeriodMs, program.exited);
+    if (status !== undefined && this.#stopSignal === undefined) {
+      // Wait for the program's remaining processes, which may hold a port that the next run needs.
+      await program.ended;
+      throw new Error(`the program exited with status ${status} within the start period`);
+    }
+  }
+
+  async #restore(environment: Environment): Promise<void> {
+    this.#options.warn("starting the program with the previous configuration");
+    await this.#start(environment).catch((error: Error) => {
+      this.#options.warn(error.message);
+      // Exit with 1: the last status is that of the run that was stopped for the restart, and may be 0.
+      this.#end.resolve(1);
+    });
+  }
+
+  async #start(environment: Environment): Promise<Program> {
+    const { command, stopTimeoutMs, warn } = this.#options;
+    const program = await Program.start(command, { environment, stopTimeoutMs, leftovers: "stop", warn });
+    this.#run = { program, environment, startedAtMs: performance.now() };
+    // A signal that arrived during the spawn went to the previous program.
+    if (this.#stopSignal !== undefined) program.forward(this.#stopSignal);
+    return program;
+  }
+
+  #endWith(program: Program): void {
+    void program.ended.then((status) => {
+      if (this.#isRestarting || program !== this.#run?.program) return;
+      this.#hasEnded = true;
+      this.#end.resolve(status);
+    });
+  }
+}

@@ -1,0 +1,194 @@
+// API routes for configuration releases. The console has no encryption keys, so it never sees a stored secret.
+
+import { z } from "zod";
+import {
+  ConfigReleases,
+  type ConfigTree,
+  listConfigs,
+  type PublishResult,
+  type ReleaseInfo,
+} from "../../../recipes/index.ts";
+import { parseConfigDocument } from "../../../recipes/internal.ts";
+import type { Client } from "../../../sdk/index.ts";
+import { isDenied } from "../../../sdk/internal.ts";
+import { ApiError } from "../http/api-error.ts";
+import type { RequestContext, Route } from "../http/routes.ts";
+import { nonEmptyString, validate } from "../http/validate.ts";
+import { maxYamlLength } from "../keys/yaml-value.ts";
+import { readablePrefixes } from "../rbac/readable-roots.ts";
+import type { ConfigDetail, ConfigDiff, ConfigList, ConfigRow, ReleaseRow, ReleaseValues } from "../shared/configs.ts";
+
+const timeout = "10s";
+/** How long a request waits for the instances to accept a change. It continues if the browser disconnects. */
+const rolloutTimeout = "1m";
+const maxHistoryRows = 100;
+
+const version = z.int().min(0);
+const queryVersion = z
+  .string()
+  .regex(/^\d{1,10}$/, "expected a version")
+  .transform(Number);
+const named = z.object({ name: nonEmptyString });
+const previewSchema = named.extend({
+  text: z.string().max(1024 * 1024),
+  baseVersion: version,
+  plainText: z.array(nonEmptyString).optional(),
+});
+const publishSchema = previewSchema.extend({
+  create: z.boolean().default(false),
+  message: z.string(),
+  canary: z
+    .union([
+      z.strictObject({ instances: z.array(nonEmptyString) }),
+      z.strictObject({ labels: z.record(z.string(), z.string()) }),
+      z.strictObject({ percent: z.number() }),
+    ])
+    .optional(),
+});
+const rollbackSchema = named.extend({
+  message: z.string(),
+  baseVersion: version,
+  target: z.union([z.strictObject({ to: version }), z.strictObject({ version })]),
+  secrets: z.enum(["keep", "restore"]).optional(),
+});
+
+export const configRoutes: readonly Route[] = [
+  { method: "GET", path: "/configs", read: list },
+  {
+    method: "GET",
+    path: "/configs/detail",
+    async read(context): Promise<ConfigDetail> {
+      const releases = open(context, readQuery(context, named).name);
+      const options = { timeout, signal: context.signal } as const;
+      const [{ stable, rollout, instances }, history] = await Promise.all([
+        releases.status(options),
+        releases.history({ ...options, limit: maxHistoryRows }),
+      ]);
+      return {
+        stable: stable && rowOf(stable),
+        rollout: rollout && { ...rollout, release: rowOf(rollout.release) },
+        instances,
+        history: history.map(rowOf),
+      };
+    },
+  },
+  {
+    method: "GET",
+    path: "/configs/values",
+    async read(context): Promise<ReleaseValues> {
+      const { name, version } = readQuery(context, named.extend({ version: queryVersion }));
+      const release = await open(context, name).get({ version, timeout, signal: context.signal });
+      if (release === undefined) throw new ApiError("NOT_FOUND", `${name} has no version ${version}`);
+      return { text: JSON.stringify(release.values, null, 2) };
+    },
+  },
+  {
+    method: "GET",
+    path: "/configs/diff",
+    read(context): Promise<ConfigDiff> {
+      const { name, from, to } = readQuery(context, named.extend({ from: queryVersion, to: queryVersion }));
+      return open(context, name).diff(to, { from, timeout, signal: context.signal });
+    },
+  },
+  {
+    method: "POST",
+    path: "/configs/preview",
+    // A preview changes nothing, but is a write route so that a read-only console never parses documents.
+    async write(context): Promise<ConfigDiff> {
+      const { name, text, baseVersion: from, plainText } = validate(previewSchema, context.body);
+      return open(context, name).diff(await parse(text), { from, plainText, timeout, signal: context.signal });
+    },
+  },
+  {
+    method: "POST",
+    path: "/configs/publish",
+    async write(context) {
+      const { name, text, ...options } = validate(publishSchema, context.body);
+      const wait = { wait: true, autoPromote: false, timeout: rolloutTimeout } as const;
+      return unlessRolledBack(await open(context, name).publish(await parse(text), { ...options, ...wait }));
+    },
+  },
+  {
+    method: "POST",
+    path: "/configs/promote",
+    async write(context) {
+      const { name, ...options } = validate(named.extend({ version }), context.body);
+      return unlessRolledBack(await open(context, name).promote({ ...options, wait: true, timeout: rolloutTimeout }));
+    },
+  },
+  {
+    method: "POST",
+    path: "/configs/rollback",
+    async write(context) {
+      const { name, message, baseVersion, target, secrets } = validate(rollbackSchema, context.body);
+      // A canary is withdrawn by its own version. Anything else replaces the stable release that the user saw.
+      const decision = {
+        keepSecrets: secrets === "keep" ? ["*"] : [],
+        restoreSecrets: secrets === "restore" ? ["*"] : [],
+      };
+      const options = { version: baseVersion, ...target, ...decision, message: message || undefined };
+      return unlessRejected(await open(context, name).rollback({ ...options, wait: true, timeout: rolloutTimeout }));
+    },
+  },
+];
+
+function unlessRolledBack(result: PublishResult): PublishResult {
+  if (result.state !== "rolledBack") return unlessRejected(result);
+  throw new ApiError("CONFLICT", `version ${result.version} was rolled back: ${result.reason}`, result);
+}
+
+function unlessRejected(result: PublishResult): PublishResult {
+  if (result.rejection === undefined) return result;
+  throw new ApiError("CONFLICT", `version ${result.stableVersion} is stable, but ${result.rejection}`, result);
+}
+
+/** Keys in the environment of the process are not used, because every user of the console could then act with them. */
+const open = ({ client, user }: RequestContext, name: string): ConfigReleases =>
+  new ConfigReleases(client, name, { author: user ?? "console", encryptionKeys: [] });
+
+const readQuery = <T>({ query }: RequestContext, schema: z.ZodType<T>): T =>
+  validate(schema, Object.fromEntries(query));
+
+async function list({ client, user, query, signal }: RequestContext): Promise<ConfigList> {
+  const prefix = query.get("prefix") ?? "";
+  try {
+    return { configs: await listRows(client, prefix, signal), isPartial: false };
+  } catch (error) {
+    if (!isDenied(error) || user === undefined) throw error;
+  }
+  const configs = [];
+  for (const root of await readablePrefixes(client, user, signal)) {
+    if (root.startsWith(prefix)) configs.push(...(await listRows(client, root, signal)));
+  }
+  return { configs, isPartial: true };
+}
+
+async function listRows(client: Client, prefix: string, signal: AbortSignal): Promise<ConfigRow[]> {
+  const configs = await listConfigs(client, { prefix, timeout, signal });
+  return configs.map(({ name, stable, canary }) => ({
+    name,
+    stable: stable && rowOf(stable),
+    canary: canary && rowOf(canary),
+  }));
+}
+
+/** `toJSON` returns `null` for a malformed time. */
+const rowOf = ({ publishedAt, ...release }: ReleaseInfo): ReleaseRow => ({
+  ...release,
+  time: publishedAt.toJSON() ?? "",
+});
+
+function parse(text: string): Promise<ConfigTree> {
+  if (text.length > maxYamlLength) {
+    try {
+      JSON.parse(text);
+    } catch {
+      const remedy = "use JSON, or run quorate config publish";
+      throw new ApiError(
+        "TOO_LARGE",
+        `failed to parse values: YAML is limited to ${maxYamlLength} characters; ${remedy}`,
+      );
+    }
+  }
+  return parseConfigDocument(text);
+}

@@ -1,0 +1,131 @@
+// API routes for locks, elections, semaphores, queues and shards: listing holders and waiters, and forced release.
+import { z } from "zod";
+import { type Client, compare, op } from "../../../sdk/index.ts";
+import { formatLeaseId } from "../../../sdk/internal.ts";
+import type { Clock } from "../../../server/lib/clock.ts";
+import { checkLeaseNamespace } from "../../diagnostics/key-leases.ts";
+import { ApiError } from "../http/api-error.ts";
+import type { Route } from "../http/routes.ts";
+import { leaseIdSchema, nonEmptyString, validate } from "../http/validate.ts";
+import type { Contender, LockState } from "../live/lock-scan.ts";
+import { acquireLockView, type LockView } from "../live/lock-view.ts";
+import type { ContenderInfo, Coordination, LockDetail, LockRow } from "../shared/coordination.ts";
+
+const maxRows = 2_000;
+/** Maximum number of holders included in a list row. */
+const maxHolders = 3;
+const longWaitMs = 60_000;
+const maxContenders = 300;
+
+const releaseSchema = z.object({
+  key: nonEmptyString,
+  token: z.string().regex(/^\d{1,19}$/, "expected a create revision"),
+  leaseId: leaseIdSchema,
+  scope: z.enum(["key", "lease"]),
+});
+
+export const coordinationRoutes: readonly Route[] = [
+  {
+    method: "GET",
+    path: "/coordination",
+    async read({ client, user, clock }): Promise<Coordination> {
+      using pooled = await acquireLockView(client, user, clock);
+      const { view } = pooled;
+      const [scan, { queues, shards, isTruncated }] = await Promise.all([view.all.get(), view.queues.get()]);
+      const locks = scan.locks.map((one) => toRow(view, one, clock));
+      return {
+        locks: locks.sort(byUrgency).slice(0, maxRows),
+        queues,
+        shards,
+        isTruncated: scan.isTruncated || scan.locks.length > maxRows || isTruncated,
+        isHidden: scan.isHidden,
+      };
+    },
+  },
+  {
+    method: "GET",
+    path: "/coordination/names/:name{.+}",
+    async read({ client, user, clock, signal, params }): Promise<LockDetail> {
+      using pooled = await acquireLockView(client, user, clock);
+      const { view } = pooled;
+      const name = params["name"]!;
+      const lines = await view.scan(name, signal);
+      const describe = (contender: Contender): ContenderInfo => toContenderInfo(view, name, contender, clock);
+      return {
+        lines: lines.map(({ kind, permits, holders, waiters }) => ({
+          kind,
+          ...(permits === undefined ? {} : { permits }),
+          holders: holders.slice(0, maxContenders).map(describe),
+          waiters: waiters.slice(0, maxContenders).map(describe),
+          omitted: Math.max(0, holders.length - maxContenders) + Math.max(0, waiters.length - maxContenders),
+        })),
+        earlier: view.previousHoldersOf(name).map(({ contender, goneAtMs }) => ({
+          contender: describe(contender),
+          goneMs: clock.nowMs() - goneAtMs,
+        })),
+        watchedMs: clock.nowMs() - view.sinceMs,
+      };
+    },
+  },
+  {
+    method: "POST",
+    path: "/coordination/release",
+    async write({ client, body }): Promise<object> {
+      await release(client, validate(releaseSchema, body));
+      return {};
+    },
+  },
+];
+
+/** Sorts entries with a long-blocked waiter first, because they may be stuck, and the rest by name. */
+const byUrgency = (a: LockRow, b: LockRow): number => stuckMs(b) - stuckMs(a) || (a.name < b.name ? -1 : 1);
+
+const stuckMs = ({ longestWaitMs = 0 }: LockRow): number => (longestWaitMs < longWaitMs ? 0 : longestWaitMs);
+
+function toRow(view: LockView, locks: LockState, clock: Clock): LockRow {
+  const { kind, name, permits, holders, waiters } = locks;
+  const describe = (contender: Contender): ContenderInfo => toContenderInfo(view, name, contender, clock);
+  const [next] = waiters;
+  return {
+    kind,
+    name,
+    ...(permits === undefined ? {} : { permits }),
+    holders: holders.slice(0, maxHolders).map(describe),
+    held: holders.length,
+    waiting: waiters.length,
+    ...(next === undefined ? {} : { longestWaitMs: describe(next).ageMs }),
+  };
+}
+
+function toContenderInfo(view: LockView, name: string, contender: Contender, clock: Clock): ContenderInfo {
+  const { key, leaseId, token, info, value, service, wants, remainingMs, ttlMs } = contender;
+  // By the clock of the contender.
+  const since = info?.requestedAt;
+  const observation = view.observationOf(name, contender);
+  const nowMs = clock.nowMs();
+  return {
+    key,
+    leaseId: formatLeaseId(leaseId),
+    token: token.toString(),
+    ...(info && { host: info.host, processId: info.pid, label: info.label }),
+    ...(service === undefined ? {} : { service }),
+    ...(value === undefined ? {} : { value }),
+    ...(wants === undefined ? {} : { wants }),
+    ageMs:
+      since === undefined ? nowMs - (observation?.firstMs ?? nowMs) : Math.max(0, clock.wallMs() - since.getTime()),
+    isAgeObserved: since === undefined,
+    ...(observation?.heldSinceMs === undefined ? {} : { heldMs: nowMs - observation.heldSinceMs }),
+    remainingMs,
+    ttlMs,
+  };
+}
+
+/** Releases only if the key still has the create revision that the client saw, so a newer holder is not evicted. */
+async function release(client: Client, { key, token, leaseId, scope }: z.output<typeof releaseSchema>): Promise<void> {
+  const stillExists = client.txn().if(compare(key).createRevision("==", BigInt(token)));
+  const { succeeded } = await (scope === "key" ? stillExists.then(op.delete(key)) : stillExists).commit();
+  if (!succeeded) throw new ApiError("CONFLICT", "failed to release: the holder has already released the key");
+  if (scope !== "lease") return;
+  await checkLeaseNamespace(client, leaseId);
+  await client.lease.revoke(leaseId);
+}

@@ -1,0 +1,185 @@
+// API routes for browsing, searching, watching and editing keys.
+
+import { z } from "zod";
+import { type ByteString, bytesOf } from "../../../server/lib/byte-string.ts";
+import { readHistory } from "../../diagnostics/index.ts";
+import { ApiError, toApiError } from "../http/api-error.ts";
+import type { RequestContext, Route } from "../http/routes.ts";
+import { revisionSchema, validate } from "../http/validate.ts";
+import { deleteBatch, deleteGuarded, putGuarded } from "../keys/change-keys.ts";
+import { watchChanges } from "../keys/changes.ts";
+import { readChildren } from "../keys/children.ts";
+import { keyId, keyOf, named, textToKey } from "../keys/key-id.ts";
+import { after, readKeys, spanOf } from "../keys/key-span.ts";
+import { measure, searchNames } from "../keys/search.ts";
+import { readStoredKey } from "../keys/stored-key.ts";
+import { type Root, readableRoots, spanOfRoot } from "../rbac/readable-roots.ts";
+import type {
+  ChildrenPage,
+  DeleteBatchResponse,
+  KeyHistory,
+  KeyPage,
+  KeyRevision,
+  PrefixSize,
+  PutResponse,
+  SearchUpdate,
+  StoredKey,
+} from "../shared/keys.ts";
+
+const maxPageSize = 200;
+
+const putSchema = z.object({
+  key: z.string().optional(),
+  name: z.string().optional(),
+  value: z.object({ text: z.string(), encoding: z.enum(["utf-8", "base64"]) }),
+  revision: revisionSchema,
+});
+const deleteSchema = z.object({ key: z.string(), revision: revisionSchema });
+const deleteBatchSchema = z.object({ prefix: z.string(), from: z.string().optional(), revision: revisionSchema });
+
+export const keyRoutes: readonly Route[] = [
+  { method: "GET", path: "/keys/children", read: listChildren },
+  { method: "GET", path: "/keys/list", read: listKeys },
+  { method: "GET", path: "/keys/count", read: countPrefix },
+  { method: "GET", path: "/keys/search", stream: search },
+  { method: "GET", path: "/keys/changes", stream: watchPrefix },
+  { method: "GET", path: "/keys/key", read: getKey },
+  { method: "GET", path: "/keys/revision", read: getRevision },
+  { method: "GET", path: "/keys/history", read: getHistory },
+  { method: "POST", path: "/keys/put", write: put },
+  { method: "POST", path: "/keys/delete", write: remove },
+  { method: "POST", path: "/keys/delete-batch", write: removeBatch },
+];
+
+const idIn = ({ query }: RequestContext, name: string): ByteString => keyOf(query.get(name) ?? "");
+
+const optionalIdIn = (context: RequestContext, name: string): ByteString | undefined =>
+  context.query.has(name) ? idIn(context, name) : undefined;
+
+async function listChildren(context: RequestContext): Promise<ChildrenPage> {
+  const { client, signal } = context;
+  const prefix = idIn(context, "prefix");
+  const from = optionalIdIn(context, "from");
+  const read = async (): Promise<ChildrenPage> => {
+    const { children, next } = await readChildren(client, prefix, { from, limit: maxPageSize, signal });
+    // A key that equals the listed prefix is shown as a key, not as a child prefix.
+    const entries = children.map((key) => ({ ...named(key), isPrefix: key.endsWith("/") && key !== prefix }));
+    return { entries, ...(next === undefined ? {} : { next: keyId(next) }) };
+  };
+  return withPermissionFallback(context, prefix, read, async (roots) => ({
+    entries: roots.map(({ key, isPrefix }) => ({ ...named(key), isPrefix })),
+    isLimited: true,
+  }));
+}
+
+/**
+ * Calls `all`. If permission is denied, calls `within` with the keys and prefixes under `prefix` that the user can
+ * read.
+ */
+async function withPermissionFallback<T>(
+  { client, user, signal }: RequestContext,
+  prefix: ByteString,
+  all: () => Promise<T>,
+  within: (roots: readonly Root[]) => Promise<T>,
+): Promise<T> {
+  try {
+    return await all();
+  } catch (error) {
+    if (user === undefined || toApiError(error)?.code !== "FORBIDDEN") throw error;
+    const roots = (await readableRoots(client, user, signal)).filter(({ key }) => key.startsWith(prefix));
+    if (roots.length === 0 && prefix !== "") throw error;
+    return within(roots);
+  }
+}
+
+async function listKeys(context: RequestContext): Promise<KeyPage> {
+  const { client, query, signal } = context;
+  const prefix = textToKey(query.get("prefix") ?? "");
+  const { from, to } = spanOf(prefix);
+  const read = async (): Promise<KeyPage> => {
+    const span = { from: optionalIdIn(context, "from") ?? from, to };
+    const { keys, count } = await readKeys(client, span, { limit: maxPageSize, signal });
+    return { keys: keys.map(named), ...(keys.length < count ? { next: keyId(after(keys.at(-1)!)) } : {}) };
+  };
+  return withPermissionFallback(context, prefix, read, async (roots) => {
+    const keys: ByteString[] = [];
+    for (const root of roots) {
+      const limit = maxPageSize - keys.length;
+      if (limit > 0) keys.push(...(await readKeys(client, spanOfRoot(root), { limit, signal })).keys);
+    }
+    return { keys: keys.map(named) };
+  });
+}
+
+async function countPrefix(context: RequestContext): Promise<PrefixSize> {
+  const prefix = idIn(context, "prefix");
+  const { count, revision } = await readKeys(context.client, spanOf(prefix), { limit: 0, signal: context.signal });
+  return { ...named(prefix), keys: count, revision };
+}
+
+function search(context: RequestContext): AsyncIterable<SearchUpdate> {
+  const text = context.query.get("text") ?? "";
+  if (text === "") throw new ApiError("INVALID", "invalid text: expected a non-empty search string");
+  return searchIn(context, textToKey(text), idIn(context, "prefix"));
+}
+
+async function* searchIn(context: RequestContext, text: ByteString, prefix: ByteString): AsyncGenerator<SearchUpdate> {
+  const { client, signal } = context;
+  const ranges = await withPermissionFallback(
+    context,
+    prefix,
+    async () => [await measure(client, spanOf(prefix), signal)],
+    (roots) => Promise.all(roots.map((root) => measure(client, spanOfRoot(root), signal))),
+  );
+  yield* searchNames(client, text, ranges, signal);
+}
+
+function watchPrefix(context: RequestContext) {
+  return watchChanges(context.client, idIn(context, "prefix"), context.clock, context.signal);
+}
+
+async function getKey(context: RequestContext): Promise<StoredKey> {
+  const key = await readStoredKey(context.client, nonEmpty(idIn(context, "key")), context.signal);
+  if (key === undefined) throw new ApiError("NOT_FOUND", "key not found");
+  return key;
+}
+
+async function getRevision(context: RequestContext): Promise<KeyRevision> {
+  const [key] = await context.client.kv.keys(bytesOf(nonEmpty(idIn(context, "key"))), { signal: context.signal });
+  return { revision: Number(key?.modRevision ?? 0n) };
+}
+
+function getHistory(context: RequestContext): Promise<KeyHistory> {
+  const maxBytes = 4 * 1024 * 1024;
+  const onlySinceCreation = !context.query.has("all");
+  const key = bytesOf(nonEmpty(idIn(context, "key")));
+  return readHistory(context.client, key, { signal: context.signal, maxBytes, onlySinceCreation });
+}
+
+async function put({ client, body, signal }: RequestContext): Promise<PutResponse> {
+  const { key: id, name, value, revision } = validate(putSchema, body);
+  const key = nonEmpty(id === undefined ? textToKey(name ?? "") : keyOf(id));
+  const bytes = Buffer.from(value.text, value.encoding);
+  return { ...named(key), revision: await putGuarded(client, key, bytes, revision, signal) };
+}
+
+async function remove({ client, body, signal }: RequestContext): Promise<object> {
+  const { key, revision } = validate(deleteSchema, body);
+  await deleteGuarded(client, nonEmpty(keyOf(key)), revision, signal);
+  return {};
+}
+
+async function removeBatch({ client, body, signal }: RequestContext): Promise<DeleteBatchResponse> {
+  const { prefix: id, revision, from } = validate(deleteBatchSchema, body);
+  const prefix = keyOf(id);
+  const span = spanOf(prefix);
+  const start = from === undefined ? span.from : keyOf(from);
+  if (!start.startsWith(prefix)) throw new ApiError("INVALID", "invalid from: expected a key under the prefix");
+  const { next, ...done } = await deleteBatch(client, { ...span, from: start }, revision, signal);
+  return { ...done, ...(next === undefined ? {} : { next: keyId(next) }) };
+}
+
+function nonEmpty(key: ByteString): ByteString {
+  if (key === "") throw new ApiError("INVALID", "invalid key: expected a non-empty string");
+  return key;
+}

@@ -1,0 +1,116 @@
+// API routes for listing, inspecting and revoking leases.
+
+import { z } from "zod";
+import { type Client, QuorateError } from "../../../sdk/index.ts";
+import { formatLeaseId, isDenied } from "../../../sdk/internal.ts";
+import { ignoreCodes } from "../../diagnostics/client-errors.ts";
+import { checkLeaseNamespace, listKeyLeases } from "../../diagnostics/key-leases.ts";
+import { ApiError } from "../http/api-error.ts";
+import type { RequestContext, Route } from "../http/routes.ts";
+import { leaseIdSchema, validate } from "../http/validate.ts";
+import { LeaseReader } from "../leases/lease-reader.ts";
+import type { LeasePage, LeaseView } from "../shared/leases.ts";
+
+const pageSize = 50;
+const keysInList = 3;
+const keysInDetail = 200;
+/** Maximum number of keys that a prefix search scans. */
+const maxKeysSearched = 1_000;
+const maxFindLength = 1_000;
+
+export const leaseRoutes: readonly Route[] = [
+  {
+    method: "GET",
+    path: "/leases",
+    async read(context): Promise<LeasePage> {
+      const reader = readerOf(context);
+      const find = context.query.get("find") ?? "";
+      if (find.length > maxFindLength)
+        throw new ApiError("INVALID", `invalid find: expected at most ${maxFindLength} characters, got ${find.length}`);
+      const all = await reader.ids().catch(ignoreCodes("PERMISSION_DENIED"));
+      if (all === undefined && find === "") {
+        const remedy = "search by key prefix instead";
+        throw new ApiError(
+          "FORBIDDEN",
+          `permission denied: listing leases requires read access to all leased keys; ${remedy}`,
+        );
+      }
+      const { ids, keySearch } =
+        find === "" ? ({ ids: all!, keySearch: "whole" } as const) : await search(context, all ?? [], find);
+      const requested = Number(context.query.get("page") ?? 0);
+      if (!Number.isSafeInteger(requested) || requested < 0)
+        throw new ApiError("INVALID", `invalid page: expected a non-negative integer, got ${requested}`);
+      const page = Math.min(requested, Math.max(0, Math.ceil(ids.length / pageSize) - 1));
+      const pageIds = ids.slice(page * pageSize, (page + 1) * pageSize);
+      const leases = await Promise.all(pageIds.map((id) => reader.read(id, keysInList)));
+      return {
+        total: all?.length ?? ids.length,
+        found: ids.length,
+        page,
+        pageSize,
+        leases: leases.filter((lease) => lease !== undefined),
+        keySearch,
+      };
+    },
+  },
+  {
+    method: "GET",
+    path: "/leases/:id",
+    async read(context): Promise<LeaseView> {
+      const lease = await readerOf(context).readUncached(idOf(context), keysInDetail);
+      if (lease === undefined) throw notFound(context);
+      return lease;
+    },
+  },
+  {
+    method: "POST",
+    path: "/leases/:id/revoke",
+    async write(context): Promise<Record<string, never>> {
+      const id = idOf(context);
+      try {
+        await checkLeaseNamespace(context.client, id, context.signal);
+        await context.client.lease.revoke(id, { signal: context.signal });
+      } catch (error) {
+        if (error instanceof QuorateError && error.code === "LEASE_NOT_FOUND") throw notFound(context);
+        throw error;
+      } finally {
+        readerOf(context).forget(id);
+      }
+      return {};
+    },
+  },
+];
+
+/** One reader per client, so that requests with the same permissions share a cache. */
+const readers = new WeakMap<Client, LeaseReader>();
+
+function readerOf({ client, clock }: RequestContext): LeaseReader {
+  const reader = readers.get(client) ?? new LeaseReader(client, clock);
+  readers.set(client, reader);
+  return reader;
+}
+
+const idOf = ({ params }: RequestContext): bigint => validate(z.object({ id: leaseIdSchema }), params).id;
+
+const notFound = ({ params }: RequestContext): ApiError =>
+  new ApiError("NOT_FOUND", `lease ${params["id"]} not found: it expired or was revoked`);
+
+/** Finds leases by a substring of the lease ID or by a prefix of an attached key. */
+async function search(
+  { client, signal }: RequestContext,
+  all: readonly bigint[],
+  find: string,
+): Promise<{ readonly ids: readonly bigint[]; readonly keySearch: LeasePage["keySearch"] }> {
+  const part = find.trim().toLowerCase();
+  const found = new Set(part === "" ? [] : all.filter((id) => formatLeaseId(id).includes(part)));
+  let keySearch: LeasePage["keySearch"] = "whole";
+  try {
+    const { keys, next } = await listKeyLeases(client, { prefix: find }, { limit: maxKeysSearched, signal });
+    for (const { leaseId } of keys) if (leaseId !== 0n) found.add(leaseId);
+    if (next !== undefined) keySearch = "partial";
+  } catch (error) {
+    if (!isDenied(error)) throw error;
+    keySearch = "denied";
+  }
+  return { ids: [...found].sort((a, b) => (a < b ? -1 : 1)), keySearch };
+}

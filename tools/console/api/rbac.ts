@@ -1,0 +1,99 @@
+// API routes for user, role and permission management.
+
+import { z } from "zod";
+import type { Client } from "../../../sdk/index.ts";
+import { bytesOf } from "../../../server/lib/byte-string.ts";
+import { ignoreCodes } from "../../diagnostics/client-errors.ts";
+import { ApiError } from "../http/api-error.ts";
+import type { Route } from "../http/routes.ts";
+import { nonEmptyString as name, validate } from "../http/validate.ts";
+import { keyOf } from "../keys/key-id.ts";
+import { readRbacState } from "../rbac/read-state.ts";
+import type { RbacRequest } from "../shared/rbac.ts";
+
+export const rbacRoutes: readonly Route[] = [
+  { method: "GET", path: "/rbac", read: ({ client, user, signal }) => readRbacState(client, user, signal) },
+  {
+    method: "POST",
+    path: "/rbac",
+    async write({ client, body, signal }) {
+      await applyRbacRequest(client, body, signal);
+      return {};
+    },
+  },
+];
+
+// Validates and applies a change to users, roles or the auth status.
+
+const requestSchema: z.ZodType<RbacRequest> = z.discriminatedUnion("do", [
+  z.object({ do: z.literal(["add-user", "change-password"]), user: name, password: name }),
+  z.object({ do: z.literal("delete-user"), user: name }),
+  z.object({ do: z.literal(["grant-role", "revoke-role"]), user: name, role: name }),
+  z.object({ do: z.literal(["add-role", "delete-role"]), role: name }),
+  z
+    .object({
+      do: z.literal("grant"),
+      role: name,
+      access: z.enum(["read", "write", "readwrite"]),
+      scope: z.enum(["all", "prefix", "key"]),
+      path: z.string(),
+    })
+    // An empty prefix would grant access to all keys.
+    .refine(({ scope, path }) => scope === "all" || path !== "", { path: ["path"], error: "expected a key or prefix" }),
+  z.object({ do: z.literal("revoke"), role: name, key: z.string(), end: z.string() }),
+  z.object({ do: z.literal("enable-auth"), password: name }),
+  z.object({ do: z.literal("disable-auth") }),
+]);
+
+function applyRbacRequest(client: Client, body: unknown, signal: AbortSignal): Promise<unknown> {
+  const request = validate(requestSchema, body);
+  const { users, roles } = client.auth;
+  switch (request.do) {
+    case "add-user":
+      return users.add(request.user, request.password, { signal });
+    case "delete-user":
+      return users.delete(request.user, { signal });
+    case "change-password":
+      return users.changePassword(request.user, request.password, { signal });
+    case "grant-role":
+      return users.grantRole(request.user, request.role, { signal });
+    case "revoke-role":
+      return users.revokeRole(request.user, request.role, { signal });
+    case "add-role":
+      return roles.add(request.role, { signal });
+    case "delete-role":
+      return roles.delete(request.role, { signal });
+    case "grant": {
+      const { role, access, scope, path } = request;
+      if (!(scope === "all" ? "" : path).startsWith(client.namespace)) {
+        const cause = `permissions name absolute keys, and this console manages the namespace ${client.namespace}`;
+        throw new ApiError("INVALID", `failed to grant the permission: ${cause}; start the key with that prefix`);
+      }
+      const keys = scope === "all" ? { prefix: "" } : scope === "prefix" ? { prefix: path } : path;
+      return roles.grantPermission(role, access, keys, { signal });
+    }
+    case "revoke": {
+      const [from, end] = [bytesOf(keyOf(request.key)), keyOf(request.end)];
+      const keys = end === "" ? from : end === "\0" ? { from } : { from, to: bytesOf(end) };
+      return roles.revokePermission(request.role, keys, { signal });
+    }
+    case "enable-auth":
+      return enableAuth(client, request.password, signal);
+    case "disable-auth":
+      return client.auth.disable({ signal });
+  }
+}
+
+/** Safe to retry after a partial failure. An existing root user is kept, but its password is replaced. */
+async function enableAuth({ auth }: Client, password: string, signal: AbortSignal): Promise<void> {
+  await auth.roles.add("root", { signal }).catch(ignoreCodes("ALREADY_EXISTS"));
+  const added = await auth.users.add("root", password, { signal }).catch(ignoreCodes("ALREADY_EXISTS"));
+  const updated =
+    added ?? (await auth.users.changePassword("root", password, { signal }).catch(ignoreCodes("FAILED_PRECONDITION")));
+  if (updated === undefined) {
+    const remedy = "run `quorate auth enable` with its client certificate";
+    throw new ApiError("INVALID", `failed to enable auth: root was created without a password; ${remedy}`);
+  }
+  await auth.users.grantRole("root", "root", { signal });
+  await auth.enable({ signal });
+}

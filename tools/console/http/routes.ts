@@ -1,0 +1,40 @@
+// The types of the route table in api/.
+import type { Client } from "../../../sdk/index.ts";
+import type { Clock } from "../../../server/lib/clock.ts";
+import type { HealthMonitor } from "../health/health-monitor.ts";
+
+/** An authenticated API request. */
+export interface RequestContext {
+  /** A cluster client with the user's credentials. */
+  readonly client: Client;
+  /** The user name; `undefined` if auth is disabled. */
+  readonly user: string | undefined;
+  /** Aborts when the browser disconnects or the console shuts down. */
+  readonly signal: AbortSignal;
+  readonly clock: Clock;
+  readonly health: HealthMonitor;
+  /** Decoded path parameters. */
+  readonly params: { readonly [name: string]: string };
+  readonly query: URLSearchParams;
+  /** The JSON body. It is untrusted; check it with `validate`. */
+  readonly body: unknown;
+  readonly language: "en" | "zh";
+}
+
+/** `path` uses Hono's syntax, such as `/leases/:id`, or `/services/:name{.+}` for a name that contains slashes. */
+export type Route = { readonly path: string } & (
+  | /** Returns JSON. POST is for queries that are too large for a URL. */
+  { readonly method: "GET" | "POST"; read(context: RequestContext): Promise<unknown> }
+  /** Modifies the cluster. A read-only console rejects it. */
+  | { readonly method: "POST"; write(context: RequestContext): Promise<unknown> }
+  /** Streams newline-delimited JSON until the iterable ends or the browser disconnects. */
+  | { readonly method: "GET"; stream(context: RequestContext): AsyncIterable<unknown> }
+  /** Streams a file attachment. */
+  | { readonly method: "GET"; download(context: RequestContext): Promise<Download> }
+);
+
+export interface Download {
+  readonly name: string;
+  readonly type: string;
+  readonly chunks: AsyncIterable<string | Uint8Array>;
+}

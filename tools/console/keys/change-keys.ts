@@ -1,0 +1,108 @@
+// Writes and deletes with optimistic concurrency control: each one is conditional on the revision that the user saw.
+import { bytesCodec, type Client, compare, op } from "../../../sdk/index.ts";
+import { type ByteString, bytesOf } from "../../../server/lib/byte-string.ts";
+import { ApiError } from "../http/api-error.ts";
+import type { Conflict, DeleteBatchResponse } from "../shared/keys.ts";
+import { after, type KeySpan, rangeOf, readKeys } from "./key-span.ts";
+import { readStoredKey, storedKey } from "./stored-key.ts";
+
+/**
+ * Puts a key if its mod revision equals `revision` (0 if the key must not exist). An attached lease is kept.
+ *
+ * @throws {ApiError} `CONFLICT`, with the current key in `details`.
+ */
+export async function putGuarded(
+  client: Client,
+  key: ByteString,
+  value: Uint8Array,
+  revision: number,
+  signal: AbortSignal,
+): Promise<number> {
+  const name = bytesOf(key);
+  const put = op.put(name, value, { codec: bytesCodec, keepLease: revision > 0 });
+  const result = await client
+    .txn()
+    .if(compare(name).modRevision("==", BigInt(revision)))
+    .then(put)
+    .else(op.get(name, { codec: bytesCodec }))
+    .commit({ signal });
+  if (result.succeeded) return Number(result.revision);
+  const [current] = result.responses;
+  const details: Conflict = { current: current === undefined ? null : storedKey(current) };
+  throw new ApiError(
+    "CONFLICT",
+    current === undefined ? "write conflict: the key was deleted by another client" : changed,
+    details,
+  );
+}
+
+const changed = "write conflict: the key was modified by another client";
+
+/**
+ * Deletes a key if its mod revision equals `revision`.
+ *
+ * @throws {ApiError} `CONFLICT`, with the current key in `details`.
+ */
+export async function deleteGuarded(
+  client: Client,
+  key: ByteString,
+  revision: number,
+  signal: AbortSignal,
+): Promise<void> {
+  const name = bytesOf(key);
+  const { succeeded } = await client
+    .txn()
+    .if(compare(name).modRevision("==", BigInt(revision)))
+    .then(op.delete(name))
+    .commit({ signal });
+  if (succeeded) return;
+  const current = await readStoredKey(client, key, signal);
+  // Already deleted; treat as success.
+  if (current === undefined) return;
+  const details: Conflict = { current };
+  throw new ApiError("CONFLICT", changed, details);
+}
+
+/** Number of keys listed per call to `deleteBatch`. */
+const maxPageSize = 5_000;
+/**
+ * Number of keys deleted per transaction. The server reads their values to evaluate the comparison, so a small batch
+ * avoids blocking other clients.
+ */
+const maxBatch = 500;
+
+/**
+ * Deletes the first page of keys in `span`, skipping keys modified after `revision`. `next` is the start of the next
+ * page.
+ */
+export async function deleteBatch(
+  client: Client,
+  span: KeySpan,
+  revision: number,
+  signal: AbortSignal,
+): Promise<Omit<DeleteBatchResponse, "next"> & { readonly next?: ByteString }> {
+  const { keys, count } = await readKeys(client, span, { limit: maxPageSize, signal });
+  let deleted = 0;
+  let kept = 0;
+  /** Deletes a range. If it contains a modified key, bisects the range until that key is isolated. */
+  const deleteUnchanged = async (batch: readonly ByteString[], to: ByteString): Promise<void> => {
+    const range = rangeOf({ from: batch[0]!, to });
+    const { succeeded, responses } = await client
+      .txn()
+      .if(compare(range).modRevision("<", BigInt(revision) + 1n))
+      .then(op.delete(range))
+      .commit({ signal });
+    if (succeeded) deleted += responses[0].deleted;
+    else if (batch.length === 1) kept += 1;
+    else {
+      const middle = batch.length >> 1;
+      await deleteUnchanged(batch.slice(0, middle), batch[middle]!);
+      await deleteUnchanged(batch.slice(middle), to);
+    }
+  };
+  for (let start = 0; start < keys.length; start += maxBatch) {
+    const batch = keys.slice(start, start + maxBatch);
+    await deleteUnchanged(batch, after(batch.at(-1)!));
+  }
+  return { deleted, kept, ...(keys.length < count ? { next: after(keys.at(-1)!) } : {}) };
+}

@@ -1,0 +1,193 @@
+// A live view of the service catalog, plus history that the store does not record: the time of each change and recently
+// removed instances.
+
+import {
+  type Catalog,
+  type CatalogChange,
+  type InstanceRef,
+  type InstanceRequestResult,
+  Registry,
+  type ServiceEndpoint,
+} from "../../../recipes/index.ts";
+import { inspectLeasedInstances, type LeasedInstance } from "../../../recipes/internal.ts";
+import type { Client } from "../../../sdk/index.ts";
+import { isDenied } from "../../../sdk/internal.ts";
+import type { Clock } from "../../../server/lib/clock.ts";
+import { toApiError } from "../http/api-error.ts";
+import { ChangeSet } from "./change-set.ts";
+import { type PooledView, ViewPool } from "./view-pool.ts";
+
+/** An instance whose removal the console observed. */
+export interface SeenDeparture {
+  readonly endpoint: ServiceEndpoint;
+  readonly isDeregistered: boolean;
+  /** Monotonic time on the console's clock. */
+  readonly atMs: number;
+  readonly revision: bigint;
+}
+
+const maxDepartures = 50;
+const maxTotalDepartures = 5_000;
+/** How long the result of `inspect` is cached and shared between requests. */
+const freshMs = 1_000;
+const requestTimeoutMs = 5_000;
+/** Shorter timeout used when the cluster already appears unavailable. */
+const unavailableTimeoutMs = 1_000;
+
+export class ServiceView implements PooledView {
+  readonly catalog: Catalog;
+  /** When the view started watching. */
+  readonly sinceMs: number;
+  readonly #registry: Registry;
+  readonly #clock: Clock;
+  readonly #listeners = new Set<ChangeSet>();
+  readonly #before = new Map<string, readonly ServiceEndpoint[]>();
+  readonly #changedAtMs = new Map<string, number>();
+  /** Ordered by the time of each service's latest departure, oldest first. */
+  readonly #departures = new Map<string, SeenDeparture[]>();
+  #totalDepartures = 0;
+  readonly #inspections = new Map<
+    string,
+    { readonly atMs: number; readonly result: Promise<readonly LeasedInstance[]> }
+  >();
+
+  private constructor(registry: Registry, catalog: Catalog, clock: Clock) {
+    this.#registry = registry;
+    this.catalog = catalog;
+    this.#clock = clock;
+    this.sinceMs = clock.nowMs();
+    for (const name of catalog.services) this.#before.set(name, catalog.mergedInstances(name));
+    catalog.on("change", (change) => this.#onChange(change));
+  }
+
+  static async start(client: Client, prefix: string, clock: Clock): Promise<ServiceView> {
+    const registry = new Registry(client);
+    const catalog = await registry.openCatalog({ startsWith: prefix, includeParent: true, timeout: requestTimeoutMs });
+    return new ServiceView(registry, catalog, clock);
+  }
+
+  /** Collects the names of changed services until the result is disposed. */
+  listen(): ChangeSet & Disposable {
+    const changes = new ChangeSet();
+    this.#listeners.add(changes);
+    return Object.assign(changes, { [Symbol.dispose]: () => void this.#listeners.delete(changes) });
+  }
+
+  /** Returns when the service last changed, or `undefined` if no change was observed. */
+  changedAtMs(service: string): number | undefined {
+    return this.#changedAtMs.get(service);
+  }
+
+  /** Returns the removed instances of a service, most recent first. */
+  departures(service: string): readonly SeenDeparture[] {
+    return this.#departures.get(service) ?? [];
+  }
+
+  /** Returns every instance of a service with its lease. */
+  inspect(service: string): Promise<readonly LeasedInstance[]> {
+    const known = this.#inspections.get(service);
+    const nowMs = this.#clock.nowMs();
+    if (known !== undefined && nowMs - known.atMs < freshMs) return known.result;
+    // No abort signal is passed, because other requests share the result.
+    const result = inspectLeasedInstances(this.#registry.client, service, { timeout: requestTimeoutMs });
+    result.catch(() => this.#inspections.delete(service));
+    for (const [name, { atMs }] of this.#inspections) if (nowMs - atMs >= freshMs) this.#inspections.delete(name);
+    this.#inspections.set(service, { atMs: nowMs, result });
+    return result;
+  }
+
+  /** Drains or resumes an instance. */
+  async request(action: "drain" | "resume", instance: InstanceRef): Promise<InstanceRequestResult> {
+    const result = await this.#registry[action](instance);
+    this.#inspections.delete(instance.service);
+    this.#notify([instance.service]);
+    return result;
+  }
+
+  async close(): Promise<void> {
+    await this.catalog.close();
+  }
+
+  #notify(services: Iterable<string>): void {
+    const names = [...services];
+    for (const listener of this.#listeners) listener.add(names);
+  }
+
+  #onChange({ services, deltas }: CatalogChange): void {
+    const nowMs = this.#clock.nowMs();
+    for (const [name, { vanished, revision }] of deltas) {
+      this.#inspections.delete(name);
+      // An instance that turns unhealthy or is drained has not left.
+      const endpoints = this.catalog.mergedInstances(name);
+      const presentKeys = new Set(endpoints.map(({ key }) => key));
+      const gone = (this.#before.get(name) ?? []).filter(({ key }) => !presentKeys.has(key));
+      if (endpoints.length === 0) this.#before.delete(name);
+      else this.#before.set(name, endpoints);
+      this.#changedAtMs.delete(name);
+      this.#changedAtMs.set(name, nowMs);
+      for (const endpoint of gone) {
+        this.#record(name, { endpoint, isDeregistered: !vanished.has(endpoint.key), atMs: nowMs, revision });
+      }
+    }
+    this.#evict();
+    this.#notify(services);
+  }
+
+  #record(service: string, departure: SeenDeparture): void {
+    const earlier = this.#departures.get(service) ?? [];
+    this.#departures.delete(service);
+    const entry = [departure, ...earlier].slice(0, maxDepartures);
+    this.#departures.set(service, entry);
+    this.#totalDepartures += entry.length - earlier.length;
+  }
+
+  /** Evicts the oldest history, so that service churn does not grow memory without bound. */
+  #evict(): void {
+    for (const [service, departures] of this.#departures) {
+      if (this.#totalDepartures <= maxTotalDepartures) break;
+      this.#departures.delete(service);
+      this.#totalDepartures -= departures.length;
+    }
+    for (const name of this.#changedAtMs.keys()) {
+      if (this.#changedAtMs.size <= this.#before.size + maxTotalDepartures) break;
+      if (!this.#before.has(name)) this.#changedAtMs.delete(name);
+    }
+  }
+}
+
+const views = new ViewPool((client, prefix, clock) => ServiceView.start(client, prefix, clock));
+
+/**
+ * Acquires the shared view of the services under `prefix`, including the service that the prefix itself names.
+ *
+ * @throws {QuorateError} `PERMISSION_DENIED` if the user cannot read the whole prefix.
+ */
+export async function acquireServiceView(client: Client, prefix: string, clock: Clock) {
+  const taken = await views.acquire(client, prefix, clock);
+  const timeoutMs = taken.view.catalog.staleForMs() === 0 ? requestTimeoutMs : unavailableTimeoutMs;
+  try {
+    // Recheck permissions with a new watch. The server authorizes a watch when it is created, and the view's watch may
+    // predate a permission change.
+    await using watch = client.watch(
+      { prefix: client.servicePrefix + prefix },
+      { resync: "error", signal: AbortSignal.timeout(timeoutMs) },
+    );
+    await watch.ready;
+  } catch (error) {
+    // While the cluster is unavailable, serve the last known state to the client that loaded it.
+    if (toApiError(error)?.code === "UNAVAILABLE") return taken;
+    taken[Symbol.dispose]();
+    throw error;
+  }
+  return taken;
+}
+
+/** Acquires the view of all services or, if permission is denied, a view of this service only. */
+export async function acquireViewOf(client: Client, service: string, clock: Clock) {
+  try {
+    return await acquireServiceView(client, "", clock);
+  } catch (error) {
+    if (!isDenied(error)) throw error;
+    return acquireServiceView(client, `${service}/`, clock);
+  }
+}

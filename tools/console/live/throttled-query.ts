@@ -1,0 +1,35 @@
+// Shares the result of an expensive query between callers. The result is cached for at least ten times the query's
+// duration, which bounds the load that the console puts on the cluster.
+import type { Clock } from "../../../server/lib/clock.ts";
+
+const freshMs = 1_500;
+const cacheFactor = 10;
+
+export class ThrottledQuery<T> {
+  readonly #clock: Clock;
+  readonly #work: () => Promise<T>;
+  #last: { readonly result: Promise<T>; freshUntilMs: number } | undefined;
+
+  constructor(clock: Clock, work: () => Promise<T>) {
+    this.#clock = clock;
+    this.#work = work;
+  }
+
+  /** Returns the cached result or runs the query. Failures are not cached. */
+  get(): Promise<T> {
+    const startMs = this.#clock.nowMs();
+    if (this.#last !== undefined && startMs < this.#last.freshUntilMs) return this.#last.result;
+    const last = { result: this.#work(), freshUntilMs: Number.POSITIVE_INFINITY };
+    this.#last = last;
+    last.result.then(
+      () => {
+        const nowMs = this.#clock.nowMs();
+        last.freshUntilMs = nowMs + Math.max(freshMs, cacheFactor * (nowMs - startMs));
+      },
+      () => {
+        this.#last = undefined;
+      },
+    );
+    return last.result;
+  }
+}

@@ -1,0 +1,49 @@
+// Reads the output of `consul kv export` and of `etcdctl get -w json`.
+
+import { byteStringFrom } from "../../../server/lib/byte-string.ts";
+import { fieldsOf } from "../../../server/lib/json-fields.ts";
+import { base64Field, type Entry, InvalidFileError, knownFields, readAt, textField } from "./entry.ts";
+
+export interface ForeignEntries {
+  readonly entries: readonly Entry[];
+  /** The number of Consul's entries with flags, which a key cannot store. */
+  readonly flagged?: number;
+}
+
+function mapEntries(list: unknown, toEntry: (item: unknown) => Entry): readonly Entry[] {
+  if (!Array.isArray(list)) throw new InvalidFileError("expected a JSON array of entries");
+  return list.map((item, index) => readAt(`entry ${index + 1}`, () => toEntry(item)));
+}
+
+export function readConsulEntries(document: unknown): ForeignEntries {
+  let flagged = 0;
+  const entries = mapEntries(document, (item) => {
+    // Consul Enterprise adds the last two.
+    const fields = knownFields(item, ["key", "flags", "value", "namespace", "partition"]);
+    if ((fields["flags"] ?? 0) !== 0) flagged++;
+    return { key: byteStringFrom(textField(fields, "key")), value: base64Field(fields, "value"), isLeased: false };
+  });
+  return { entries, flagged };
+}
+
+/** etcdctl omits each field that is empty or zero. */
+export function readEtcdctlEntries(document: unknown): ForeignEntries {
+  const { kvs = [], more, count } = knownFields(document, ["header", "kvs", "more", "count"]);
+  const entries = mapEntries(kvs, (item) => {
+    const fields = knownFields(item, ["key", "value", "lease", "version", "create_revision", "mod_revision"]);
+    return {
+      key: byteStringFrom(base64Field(fields, "key")),
+      value: "value" in fields ? base64Field(fields, "value") : new Uint8Array(),
+      isLeased: Number(fields["lease"] ?? 0) !== 0,
+    };
+  });
+  // `count` also includes the keys that a filter on revisions has removed.
+  if (more === true || (entries.length === 0 && count !== undefined))
+    throw new InvalidFileError("it has only some of the keys; run `etcdctl get` without --limit and --count-only");
+  // Such a file would empty every key.
+  if (entries.length > 0 && (kvs as unknown[]).every((item) => !("value" in fieldsOf(item))))
+    throw new InvalidFileError(
+      'it has no values; run `etcdctl get` without --keys-only, or add "value":"" to an entry if all are empty',
+    );
+  return { entries };
+}

@@ -1,0 +1,59 @@
+// Checks that the applications' queues, schedules and shards make progress, and that their services accept their configuration.
+// Unlike the other checks, these read keys.
+
+import { reasonOf } from "../../../recipes/errors.ts";
+import type { Client } from "../../../sdk/index.ts";
+import type { ReportOptions } from "../cluster-report.ts";
+import { checkServiceConfigs } from "../config-reports.ts";
+import { type Finding, finding } from "../finding.ts";
+import { maxNames, NameScan } from "../name-scan.ts";
+import { checkQueueProgress } from "./queues.ts";
+import { checkSchedules } from "./schedules.ts";
+import { checkShards } from "./shards.ts";
+
+/** The time for all reads, as a multiple of the timeout of one request. */
+const maxTimeouts = 3;
+
+/** A failure, such as a missing permission, becomes a finding beside those that were made before it. */
+export async function checkWorkloads(client: Client, options: ReportOptions): Promise<readonly Finding[]> {
+  const expiry = AbortSignal.timeout(maxTimeouts * (options.timeoutMs ?? 3000));
+  const signal = options.signal === undefined ? expiry : AbortSignal.any([options.signal, expiry]);
+  const findings: Finding[] = [];
+  let isTruncated = false;
+  const scan = new NameScan(client, signal);
+  const scanned = scan.read("");
+  const queues = async (): Promise<void> => {
+    await scanned;
+    for (const name of [...scan.names].slice(0, maxNames)) {
+      findings.push(...(await checkQueueProgress({ client, name, signal, nowMs: client.clock.wallMs() })));
+    }
+    isTruncated ||= scan.isTruncated || scan.names.size > maxNames;
+  };
+  const schedules = async (): Promise<void> => {
+    const checked = await checkSchedules(client, client.clock.wallMs(), { signal });
+    findings.push(...checked.findings);
+    isTruncated ||= !checked.isComplete;
+  };
+  const shards = async (): Promise<void> => {
+    await scanned;
+    for (const name of [...scan.shardNames].slice(0, maxNames)) {
+      findings.push(...(await checkShards({ client, name, signal, nowMs: client.clock.wallMs() })));
+    }
+    isTruncated ||= scan.shardNames.size > maxNames;
+  };
+  const configs = async (): Promise<void> => {
+    // `queues` reports a failure of the scan. A role that may not read all keys may still read the registry.
+    await Promise.allSettled([scanned]);
+    findings.push(...(await checkServiceConfigs(client, { otherKeys: scan.configReports }, { signal })));
+  };
+  const failure = (await Promise.allSettled([queues(), schedules(), shards(), configs()])).find(
+    (outcome) => outcome.status === "rejected",
+  );
+  options.signal?.throwIfAborted();
+  if (isTruncated) findings.push(finding("note", "workloads.truncated", {}));
+  if (failure !== undefined) {
+    const reason = reasonOf(expiry.aborted ? expiry.reason : failure.reason);
+    findings.push(finding("note", "workloads.unread", { reason }));
+  }
+  return findings;
+}
