@@ -199,7 +199,7 @@ async function buildClient() {
       keepNames: false,
     });
   }
-  await bundle("recipes/experimental/releases/schema-check-worker", join(clientDir, "schema-check-worker.js"), {});
+  await bundle("recipes/config/releases/schema-check-worker", join(clientDir, "schema-check-worker.js"), {});
   for (const [name, module] of Object.entries(frameworkEntries)) {
     await bundle(module, join(clientDir, `${name}.js`), { packages: "external", plugins: [frameworkPlugin] });
   }

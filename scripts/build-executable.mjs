@@ -72,7 +72,8 @@ async function collectAssets(node) {
   // Running tests create and remove directories elsewhere in dist/, so a listing of all of it can fail.
   const list = (dir) => readdirSync(join(root, "dist", dir), { recursive: true }).map((name) => `${dir}/${name}`);
   for (const path of ["server", "tools", "sdk", "recipes"].flatMap(list)) {
-    if (/^(tools\/console\/assets\/|server\/git-sha\.txt$|tools\/.*\.binpb$)/.test(path)) assets[path] = read("dist", path);
+    if (/^(tools\/console\/assets\/|server\/git-sha\.txt$|tools\/.*\.binpb$)/.test(path))
+      assets[path] = read("dist", path);
     if (!path.endsWith("-worker.js")) continue;
     const { scripts, files } = await bundle(`dist/${path}`, isExternal);
     assets[path] = scripts[basename(path)];

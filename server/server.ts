@@ -3,14 +3,6 @@
 import { randomInt } from "node:crypto";
 import { join } from "node:path";
 import { Snapshots } from "./backup/snapshots.ts";
-import { defragmentAtStart } from "./lifecycle/bootstrap/defragmentation.ts";
-import { passForceFence } from "./lifecycle/bootstrap/force-fence.ts";
-import { withForceChecks } from "./lifecycle/bootstrap/force-new-cluster.ts";
-import { ignoredBootstrapFlags } from "./lifecycle/bootstrap/ignored-bootstrap-flags.ts";
-import { discardUnfinishedRestore, RestoreRequired, restoreInitialSnapshot } from "./lifecycle/bootstrap/initial-snapshot.ts";
-import { beginHistory, publish } from "./lifecycle/bootstrap/publish.ts";
-import { recordDamage } from "./lifecycle/bootstrap/repair.ts";
-import { openRestoreFence, type RestoreFence } from "./lifecycle/bootstrap/restore-fence.ts";
 import type { MemberConfig } from "./config.ts";
 import type { RoleState } from "./core/raft/types.ts";
 import { ReplicaError } from "./core/replica/errors.ts";
@@ -19,17 +11,6 @@ import type { Replica } from "./core/replica/replica.ts";
 import { acceptedFeatureVersions } from "./core/state/feature-version.ts";
 import type { TableStore } from "./core/storage/backend.ts";
 import { onFailedOpen } from "./core/storage/open-guard.ts";
-import { countRun, forgetCrashes, hasCrashedRepeatedly } from "./lifecycle/datadir/crash-count.ts";
-import {
-  dataDirMismatchError,
-  type Identity,
-  type InitialPeer,
-  loadIdentity,
-  recordFeatureVersion,
-  recoveryAdvice,
-  StartError,
-} from "./lifecycle/datadir/identity.ts";
-import { resumeSetAside } from "./lifecycle/datadir/set-aside.ts";
 import { onBrokenInvariant } from "./lib/assert.ts";
 import type { Clock } from "./lib/clock.ts";
 import { type Logger, MutableLogLevel } from "./lib/logger.ts";
@@ -41,6 +22,29 @@ import { descriptorsInUse, maxDescriptors } from "./lib/system/system-descriptor
 import { preferFamilyOf } from "./lib/system/system-dual-stack.ts";
 import { limitGarbage } from "./lib/system/system-garbage.ts";
 import { prepareForTransfers } from "./lib/system/system-thread.ts";
+import { defragmentAtStart } from "./lifecycle/bootstrap/defragmentation.ts";
+import { passForceFence } from "./lifecycle/bootstrap/force-fence.ts";
+import { withForceChecks } from "./lifecycle/bootstrap/force-new-cluster.ts";
+import { ignoredBootstrapFlags } from "./lifecycle/bootstrap/ignored-bootstrap-flags.ts";
+import {
+  discardUnfinishedRestore,
+  RestoreRequired,
+  restoreInitialSnapshot,
+} from "./lifecycle/bootstrap/initial-snapshot.ts";
+import { beginHistory, publish } from "./lifecycle/bootstrap/publish.ts";
+import { recordDamage } from "./lifecycle/bootstrap/repair.ts";
+import { openRestoreFence, type RestoreFence } from "./lifecycle/bootstrap/restore-fence.ts";
+import { countRun, forgetCrashes, hasCrashedRepeatedly } from "./lifecycle/datadir/crash-count.ts";
+import {
+  dataDirMismatchError,
+  type Identity,
+  type InitialPeer,
+  loadIdentity,
+  recordFeatureVersion,
+  recoveryAdvice,
+  StartError,
+} from "./lifecycle/datadir/identity.ts";
+import { resumeSetAside } from "./lifecycle/datadir/set-aside.ts";
 import { type MemberAudit, openAudit } from "./member/audit.ts";
 import { startAutoMaintenance } from "./member/auto-maintenance.ts";
 import { certificatesOf, openTls } from "./member/certificates.ts";

@@ -27,7 +27,11 @@ const anchorsOf = (page: string): string[] =>
   );
 
 test("links in Markdown files lead to a file, and to a heading if they name one", () => {
-  const pages = ["README.md", "CHANGELOG.md", ...["server", "tools", "sdk", "recipes", "test", "docs"].flatMap(pagesBelow)];
+  const pages = [
+    "README.md",
+    "CHANGELOG.md",
+    ...["server", "tools", "sdk", "recipes", "test", "docs"].flatMap(pagesBelow),
+  ];
   const broken = pages.flatMap((page) =>
     [...read(page).matchAll(/\]\((?!https?:)([^)#]*)(?:#([^)]*))?\)/g)].flatMap(([link, path, anchor]) => {
       const target = path === "" ? page : posix.join(page, "..", path!);

@@ -368,19 +368,19 @@ const rules: readonly Rule[] = [
     may: ["proto/gen/", "package:@grpc/grpc-js", "package:nice-grpc", "package:nice-grpc-common", "node:"],
   },
   {
-    prefix: "recipes/config/",
-    may: ["sdk/index.ts", "sdk/internal/", "package:@cfworker/json-schema", "package:yaml", "node:"],
+    prefix: "recipes/config/releases/",
+    may: ["sdk/index.ts", "sdk/internal/", "package:@cfworker/json-schema", "package:jose", "node:"],
   },
   {
-    prefix: "recipes/experimental/releases/",
-    may: ["sdk/index.ts", "sdk/internal/", "package:@cfworker/json-schema", "package:jose", "node:"],
+    prefix: "recipes/config/",
+    may: ["sdk/index.ts", "sdk/internal/", "package:@cfworker/json-schema", "package:yaml", "node:"],
   },
   // Examples import the package by name, as users do.
   { prefix: "recipes/examples/", may: ["package:", "node:"] },
   { prefix: "recipes/nestjs/", may: ["package:@nestjs/common", "package:@nestjs/core", "node:"] },
   { prefix: "recipes/fastify/", may: ["package:fastify"] },
   {
-    prefix: "recipes/experimental/jobs/",
+    prefix: "recipes/jobs/",
     may: ["sdk/index.ts", "sdk/internal/", "recipes/", "package:croner", "node:"],
   },
   { prefix: "recipes/", may: ["sdk/index.ts", "sdk/internal/", "package:@grpc/grpc-js", "node:"] },
@@ -391,11 +391,7 @@ const rules: readonly Rule[] = [
 /** Packages that only the listed files may import. */
 const packageHomes: { readonly [name: string]: readonly string[] } = {
   bcryptjs: ["server/services/auth/password-worker.ts"],
-  jose: [
-    "server/services/auth/jwt-tokens.ts",
-    "server/pki/recovery.ts",
-    "recipes/experimental/releases/release-secrets.ts",
-  ],
+  jose: ["server/services/auth/jwt-tokens.ts", "server/pki/recovery.ts", "recipes/config/releases/release-secrets.ts"],
   lmdb: ["server/core/storage/lmdb-"],
   "prom-client": ["server/lib/metrics/prometheus-metrics.ts"],
   yargs: ["tools/cli/"],
@@ -571,7 +567,9 @@ test("pure modules use no clocks, promises or randomness", () => {
 test("the server uses timers that support delays above 2^31 ms", () => {
   // The console's pages use the browser's timers, with short delays.
   const others = ["server/lib/system/system-clock.ts", "tools/console/app/"];
-  const files = sources.filter((name) => /^(server|tools)\//.test(name) && !others.some((other) => name.startsWith(other)));
+  const files = sources.filter(
+    (name) => /^(server|tools)\//.test(name) && !others.some((other) => name.startsWith(other)),
+  );
   const bare = files.filter((file) =>
     /(?<!socket\.)\b(setTimeout|setInterval)\b/.test(withoutComments(textOf.get(file) ?? "")),
   );
@@ -595,7 +593,7 @@ test("the SDK and the recipes use no timers, time or randomness of Node.js direc
   const randomFiles = [
     "sdk/internal/backoff.ts",
     "sdk/internal/random.ts",
-    "recipes/experimental/releases/release-secrets.ts",
+    "recipes/config/releases/release-secrets.ts",
   ];
   assert.deepEqual(clientFilesWith(random), randomFiles);
 });
@@ -608,26 +606,6 @@ test("only the warning function emits warnings", () => {
   assert.deepEqual(found, ["sdk/internal/warn.ts"]);
 });
 
-/** The files outside recipes/experimental/ that import from it, with the reason. */
-const experimentalUsers: { readonly [file: string]: string } = {
-  "recipes/index.ts": "an entry point",
-  "recipes/internal.ts": "the entry point for the server's tools",
-  "recipes/registry/registry.ts": "the entry point of persistent instances, through its two experimental members",
-  "tools/cli/commands/queue.ts": "the command for queues",
-  "tools/cli/commands/topic.ts": "the command for topics",
-  "tools/cli/service/checks.ts": "runs the probes of persistent instances",
-  "tools/diagnostics/doctor/queues.ts": "diagnoses queues",
-  "tools/diagnostics/doctor/schedules.ts": "diagnoses schedules",
-  "tools/diagnostics/explain/queue.ts": "explains a queue",
-  "tools/diagnostics/explain/shards.ts": "explains a set of shards",
-};
-
-test("stable code does not import experimental code", () => {
-  const isExperimental = (file: string): boolean => file.startsWith("recipes/experimental/");
-  const found = productFiles.filter((file) => !isExperimental(file) && importsOf(file).some(isExperimental));
-  assert.deepEqual(found.sort(), Object.keys(experimentalUsers).sort());
-});
-
 /** Path prefixes that may use the system's clock or randomness instead of their client's, with the reason. */
 const systemTimeUsers: { readonly [prefix: string]: string } = {
   "sdk/internal/": "defines them",
@@ -638,11 +616,11 @@ const systemTimeUsers: { readonly [prefix: string]: string } = {
   "recipes/service/shutdown.ts": "races the process manager's kill timeout",
   "recipes/service/signals.ts": "times the signals of the real process",
   "recipes/service/connections.ts": "waits for the application's real connections",
-  "recipes/experimental/releases/schema-threads.ts": "limits the CPU time of a worker thread",
+  "recipes/config/releases/schema-threads.ts": "limits the CPU time of a worker thread",
   "recipes/config/config-validator.ts": "a configuration without a live source has no client",
   "recipes/config/last-good.ts": "dates a real file",
   "recipes/registry/resolver/endpoint-cache.ts": "dates a real file",
-  "recipes/experimental/telemetry/tracing.ts": "timestamps spans for OpenTelemetry",
+  "recipes/telemetry/tracing.ts": "timestamps spans for OpenTelemetry",
 };
 
 test("the SDK and the recipes take time and randomness from their client", () => {
@@ -667,13 +645,13 @@ const statePerCopy: { readonly [variable: string]: string } = {
   "sdk/internal/abort.ts abortCallbacks": "merges the listeners that this copy adds",
   "sdk/internal/time-slice.ts slice": "limits the work of this copy",
   "sdk/internal/random.ts pool": "a cache",
-  "recipes/experimental/releases/release-schema.ts exported": "a cache",
-  "recipes/experimental/releases/schema-threads.ts busy": "limits the threads that this copy starts",
-  "recipes/experimental/releases/schema-threads.ts idle": "a thread that this copy started",
+  "recipes/config/releases/release-schema.ts exported": "a cache",
+  "recipes/config/releases/schema-threads.ts busy": "limits the threads that this copy starts",
+  "recipes/config/releases/schema-threads.ts idle": "a thread that this copy started",
   "recipes/ownership/queue-entry.ts warned": "limits a warning",
   "recipes/registry/calls/intended-instance.ts lastIntents": "a cache",
   "recipes/registry/catalog/service-instance.ts addressSets": "a cache",
-  "recipes/experimental/persistent/probes.ts lookups": "merges concurrent DNS queries",
+  "recipes/registry/persistent/probes.ts lookups": "merges concurrent DNS queries",
   "recipes/session/session.ts lastStallWarningsMs": "limits a warning",
 };
 

@@ -5,21 +5,21 @@ import { Comment, Converter, DeclarationReflection, ReflectionKind } from "typed
 /** The sources of each page. The first match applies. */
 const topics = {
   errors: /^(sdk|recipes)\/errors\.ts/,
-  monitoring: /^(sdk|recipes)\/(diagnostics\.ts|experimental\/telemetry\/)/,
+  monitoring: /^(sdk|recipes)\/(diagnostics\.ts|telemetry\/)/,
   administration: /^sdk\/admin\//,
   "key-value": /^sdk\/keys\//,
   watches: /^sdk\/watch\//,
   "leases-and-sessions": /^(sdk\/lease|recipes\/session)\//,
   client: /^(sdk\/|recipes\/options\.ts)/,
   "locks-and-elections": /^recipes\/(lock|election|ownership)\//,
-  coordination: /^recipes\/experimental\/(barrier|values)\//,
-  jobs: /^recipes\/experimental\/jobs\//,
-  shards: /^recipes\/experimental\/shards\//,
-  "queues-and-topics": /^recipes\/experimental\/(queue|topic)\//,
+  coordination: /^recipes\/(barrier|values)\//,
+  jobs: /^recipes\/jobs\//,
+  shards: /^recipes\/shards\//,
+  "queues-and-topics": /^recipes\/(queue|topic)\//,
   "connect-service": /^recipes\/service\//,
   "calling-services": /^recipes\/registry\/(calls|resolver|grpc-resolver)\//,
-  services: /^recipes\/(registry|experimental\/persistent)\//,
-  "configuration-releases": /^recipes\/experimental\/releases\//,
+  services: /^recipes\/registry\//,
+  "configuration-releases": /^recipes\/config\/releases\//,
   configuration: /^recipes\/config\//,
 };
 

@@ -1,7 +1,6 @@
 // Connects the audit log to its sources, which are RPCs and tagged log entries, and to its destination.
 
 import type { AuditConfig, MemberConfig } from "../config.ts";
-import { StartError } from "../lifecycle/datadir/identity.ts";
 import type { Clock } from "../lib/clock.ts";
 import { escapeControls } from "../lib/escape-controls.ts";
 import { auditCaller, type LogFields, type Logger } from "../lib/logger.ts";
@@ -9,6 +8,7 @@ import type { Metrics } from "../lib/metrics/metrics.ts";
 import { createSampledLogger } from "../lib/sampled-logger.ts";
 import { type LogFile, type LogRotation, openLogFile, standardStream } from "../lib/system/system-log-file.ts";
 import { printable } from "../lib/system/system-logger.ts";
+import { StartError } from "../lifecycle/datadir/identity.ts";
 import { auditCalls } from "../services/audit/audit-calls.ts";
 import { type AuditEvent, AuditLog, withAuditFields } from "../services/audit/audit-log.ts";
 import { reportSlowCalls } from "../services/audit/slow-calls.ts";

@@ -3,8 +3,8 @@
 
 import { join } from "node:path";
 import type { AutoTls } from "../config.ts";
-import { StartError } from "../lifecycle/datadir/identity.ts";
 import type { Clock } from "../lib/clock.ts";
+import { StartError } from "../lifecycle/datadir/identity.ts";
 import { tcpTargetsOf } from "../transport/listen-url.ts";
 import { loadOrCreateSelfSigned } from "../transport/tls/self-signed.ts";
 import { type TlsConfig, TlsContext } from "../transport/tls/tls-context.ts";

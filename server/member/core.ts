@@ -1,14 +1,6 @@
 // Assembles the state machine, WAL, watch hub and replica of a member from injected dependencies. server.ts supplies
 // real files, sockets and time; the simulator supplies fakes. Client and peer listeners are not part of the core.
 import { join } from "node:path";
-import { forceNewCluster, hasForceFile, removeForceFile } from "../lifecycle/bootstrap/force-new-cluster.ts";
-import {
-  createPeerVerifier,
-  openDirectories,
-  type RegistrationOptions,
-  waitForRegistration,
-} from "../lifecycle/bootstrap/register-data-dir.ts";
-import { isDamage, recordDamage } from "../lifecycle/bootstrap/repair.ts";
 import { bootstrapSnapshot } from "../core/raft/config.ts";
 import { emptyConfState, noEntryId, type SnapshotMeta } from "../core/raft/types.ts";
 import { decodeConfState, encodeConfState } from "../core/replica/membership/conf-state-codec.ts";
@@ -24,14 +16,27 @@ import { SnapshotStore } from "../core/wal/snapshot-store.ts";
 import { Wal, type WalOptions } from "../core/wal/wal.ts";
 import { WatchHub } from "../core/watch/watch-hub.ts";
 import type { WatchLimits } from "../core/watch/watch-stream.ts";
-import type { Identity } from "../lifecycle/datadir/identity.ts";
-import { checkNotQuarantined, liftQuarantine, SupersededError, withQuarantine } from "../lifecycle/datadir/quarantine.ts";
-import { claimWalDir, defaultWalDir } from "../lifecycle/datadir/wal-dir.ts";
 import type { Clock } from "../lib/clock.ts";
 import type { Disk } from "../lib/disk.ts";
 import type { Logger } from "../lib/logger.ts";
 import type { Metrics } from "../lib/metrics/metrics.ts";
 import type { Random } from "../lib/random.ts";
+import { forceNewCluster, hasForceFile, removeForceFile } from "../lifecycle/bootstrap/force-new-cluster.ts";
+import {
+  createPeerVerifier,
+  openDirectories,
+  type RegistrationOptions,
+  waitForRegistration,
+} from "../lifecycle/bootstrap/register-data-dir.ts";
+import { isDamage, recordDamage } from "../lifecycle/bootstrap/repair.ts";
+import type { Identity } from "../lifecycle/datadir/identity.ts";
+import {
+  checkNotQuarantined,
+  liftQuarantine,
+  SupersededError,
+  withQuarantine,
+} from "../lifecycle/datadir/quarantine.ts";
+import { claimWalDir, defaultWalDir } from "../lifecycle/datadir/wal-dir.ts";
 import type { PeerVerifier } from "../peers/peer-verifier.ts";
 import type { MemberMemory } from "./memory.ts";
 import { WatchDriver } from "./watch-driver.ts";

@@ -2,9 +2,9 @@
 // lists, so no deployment tool prunes it and it outlives the volumes. Only a restore replaces that ID. The member also
 // follows the size of the StatefulSet.
 import { ScaleDown } from "../core/replica/membership/scale-down.ts";
-import { type Identity, StartError } from "../lifecycle/datadir/identity.ts";
 import { sleep } from "../lib/sleep.ts";
 import { readConfigMap, readReplicas, setConfigMapKey } from "../lib/system/system-kubernetes.ts";
+import { type Identity, StartError } from "../lifecycle/datadir/identity.ts";
 import type { MemberContext } from "./context.ts";
 import type { MemberCore } from "./core.ts";
 

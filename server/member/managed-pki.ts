@@ -1,9 +1,10 @@
 // Connects pki/managed-pki.ts to a member: its configuration, data directory and rejoin file.
 import { join } from "node:path";
-import { mayHaveFormerPeers, redialCycleMs } from "../lifecycle/bootstrap/former-cluster.ts";
-import { findRejoinRecord, readRejoinFile } from "../lifecycle/bootstrap/rejoin-file.ts";
 import { MemberTable } from "../core/state/cluster/member-table.ts";
 import { BufferedBackend } from "../core/storage/buffered-backend.ts";
+import { type Disk, isNoSpaceError } from "../lib/disk.ts";
+import { mayHaveFormerPeers, redialCycleMs } from "../lifecycle/bootstrap/former-cluster.ts";
+import { findRejoinRecord, readRejoinFile } from "../lifecycle/bootstrap/rejoin-file.ts";
 import {
   hasIdentity,
   type Identity,
@@ -13,7 +14,6 @@ import {
   StartError,
 } from "../lifecycle/datadir/identity.ts";
 import { readDamage } from "../lifecycle/datadir/quarantine.ts";
-import { type Disk, isNoSpaceError } from "../lib/disk.ts";
 import { hasDirectoryId, knownMemberIds } from "../peers/known-directories.ts";
 import { ManagedPki } from "../pki/managed-pki.ts";
 import { PkiSetupError, tlsMarkerName } from "../pki/start-policy.ts";

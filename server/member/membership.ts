@@ -1,9 +1,6 @@
 // Assembles automatic membership for a running member: the join handler, the autopilot and the rejoin file. server.ts
 // and the simulator both use it.
-import { removeCopyMarkers } from "../lifecycle/bootstrap/copy-marker.ts";
-import { bootstrapsSingleMember } from "../lifecycle/bootstrap/former-cluster.ts";
-import type { JoinConfig } from "../lifecycle/bootstrap/join.ts";
-import { localRejoinFile, type RejoinFile, RejoinFileWriter } from "../lifecycle/bootstrap/rejoin-file.ts";
+
 import type { MemberConfig } from "../config.ts";
 import { ReplicaError } from "../core/replica/errors.ts";
 import { Autopilot } from "../core/replica/membership/autopilot.ts";
@@ -11,10 +8,14 @@ import { JoinHandler, type JoinHandlerOptions } from "../core/replica/membership
 import type { NewMemberRequest, NewMemberResponse } from "../core/replica/membership/join-protocol.ts";
 import { RepairHandler } from "../core/replica/membership/repair-handler.ts";
 import { StateError } from "../core/state/errors.ts";
-import { type DataDirs, removeSetAside } from "../lifecycle/datadir/set-aside.ts";
 import type { Clock } from "../lib/clock.ts";
 import type { Logger } from "../lib/logger.ts";
 import { sleep } from "../lib/sleep.ts";
+import { removeCopyMarkers } from "../lifecycle/bootstrap/copy-marker.ts";
+import { bootstrapsSingleMember } from "../lifecycle/bootstrap/former-cluster.ts";
+import type { JoinConfig } from "../lifecycle/bootstrap/join.ts";
+import { localRejoinFile, type RejoinFile, RejoinFileWriter } from "../lifecycle/bootstrap/rejoin-file.ts";
+import { type DataDirs, removeSetAside } from "../lifecycle/datadir/set-aside.ts";
 import type { MemberCore } from "./core.ts";
 
 export interface MembershipOptions

@@ -1,14 +1,15 @@
 // Replaces a member with managed certificates that has restarted at a new address. It never takes that address under its
 // old ID, because it may be a copy of a member that still votes. It keeps its data until a leader allows the replacement.
-import { hasCopyMarker } from "../lifecycle/bootstrap/copy-marker.ts";
-import { findRejoinRecord, forgetRegisteredUrls } from "../lifecycle/bootstrap/rejoin-file.ts";
-import { RepairRequiredError } from "../lifecycle/bootstrap/repair.ts";
+
 import { areSameUrls } from "../core/replica/membership/peer-urls.ts";
 import { bytesForRejoin } from "../core/replica/membership/repair-handler.ts";
 import { acceptedFeatureVersions } from "../core/state/feature-version.ts";
+import { sleep } from "../lib/sleep.ts";
+import { hasCopyMarker } from "../lifecycle/bootstrap/copy-marker.ts";
+import { findRejoinRecord, forgetRegisteredUrls } from "../lifecycle/bootstrap/rejoin-file.ts";
+import { RepairRequiredError } from "../lifecycle/bootstrap/repair.ts";
 import { type Identity, StartError } from "../lifecycle/datadir/identity.ts";
 import { requestSetAside } from "../lifecycle/datadir/set-aside.ts";
-import { sleep } from "../lib/sleep.ts";
 import type { DialOptions } from "../peers/dial.ts";
 import type { PeerTransport } from "../peers/peer-transport.ts";
 import type { MemberContext } from "./context.ts";

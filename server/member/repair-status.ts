@@ -1,8 +1,9 @@
 // Serves the client and metrics ports of a member that waits for its repair, so that a probe does not restart it and
 // doctor can tell it from a dead one. Its data is not open, so every endpoint except /livez fails with the reason.
-import { localRejoinFile, readRejoinFile } from "../lifecycle/bootstrap/rejoin-file.ts";
+
 import { repairWaitText } from "../lib/repair-wait-text.ts";
 import { systemClock } from "../lib/system/system-clock.ts";
+import { localRejoinFile, readRejoinFile } from "../lifecycle/bootstrap/rejoin-file.ts";
 import { requireListedHost } from "../services/http/http-access.ts";
 import { ConnectionMux } from "../transport/connection-mux.ts";
 import { GrpcServer } from "../transport/grpc-server.ts";

@@ -1,7 +1,8 @@
 // Restarts a member inside its process when it needs a repair, so that it heals without a supervisor.
-import { RepairRequiredError } from "../lifecycle/bootstrap/repair.ts";
+
 import { hasOpenFailed } from "../core/storage/open-guard.ts";
 import { keepProcessAlive, systemClock } from "../lib/system/system-clock.ts";
+import { RepairRequiredError } from "../lifecycle/bootstrap/repair.ts";
 
 interface Hooks {
   readonly onFailed: (error: unknown) => void;

@@ -1,7 +1,6 @@
 // The production environment of a member: system clock, real file system and LMDB.
 
 import { join } from "node:path";
-import { migrateSchema } from "../lifecycle/bootstrap/schema-migration.ts";
 import { checkRow } from "../core/state/row-checks.ts";
 import {
   currentGeneration,
@@ -11,11 +10,12 @@ import {
 } from "../core/storage/generations.ts";
 import { checkStoreFile } from "../core/storage/lmdb-file-check.ts";
 import { LmdbStore } from "../core/storage/lmdb-store.ts";
+import { systemClock as clock } from "../lib/system/system-clock.ts";
+import { systemDisk as disk } from "../lib/system/system-disk.ts";
+import { migrateSchema } from "../lifecycle/bootstrap/schema-migration.ts";
 import { openDataDir, openWalDir } from "../lifecycle/datadir/data-dir.ts";
 import { lockDir } from "../lifecycle/datadir/dir-lock.ts";
 import { MissingDataError, wasRestored } from "../lifecycle/datadir/identity.ts";
-import { systemClock as clock } from "../lib/system/system-clock.ts";
-import { systemDisk as disk } from "../lib/system/system-disk.ts";
 import { hasDirectoryId } from "../peers/known-directories.ts";
 import type { Env } from "./env.ts";
 

@@ -1,14 +1,6 @@
 // Connects joining and automatic membership to real sockets, host names and tokens.
 
 import { randomBytes } from "node:crypto";
-import { withCopyMarker } from "../lifecycle/bootstrap/copy-marker.ts";
-import { hasForceFile } from "../lifecycle/bootstrap/force-new-cluster.ts";
-import { bootstrapsSingleMember, type FormerClusterOptions, findFormerCluster } from "../lifecycle/bootstrap/former-cluster.ts";
-import { shouldAdoptPeerUrls } from "../lifecycle/bootstrap/ignored-bootstrap-flags.ts";
-import { findEarlierBackups, RestoreRequired } from "../lifecycle/bootstrap/initial-snapshot.ts";
-import { type JoinOptions, joinIfNeeded } from "../lifecycle/bootstrap/join.ts";
-import type { RejoinFile } from "../lifecycle/bootstrap/rejoin-file.ts";
-import { repairIfNeeded } from "../lifecycle/bootstrap/repair.ts";
 import type { MemberConfig } from "../config.ts";
 import { ReplicaError } from "../core/replica/errors.ts";
 import type { NewMemberResponse } from "../core/replica/membership/join-protocol.ts";
@@ -23,10 +15,28 @@ import {
 import type { Replica } from "../core/replica/replica.ts";
 import { systemUser } from "../core/state/auth/auth-command.ts";
 import { StateError } from "../core/state/errors.ts";
-import { type Identity, type InitialPeer, type JoinedCluster, otherPeerUrls, StartError } from "../lifecycle/datadir/identity.ts";
 import { shellQuote } from "../lib/shell-quote.ts";
 import { sleep } from "../lib/sleep.ts";
 import { isLocalHost } from "../lib/system/system-hosts.ts";
+import { withCopyMarker } from "../lifecycle/bootstrap/copy-marker.ts";
+import { hasForceFile } from "../lifecycle/bootstrap/force-new-cluster.ts";
+import {
+  bootstrapsSingleMember,
+  type FormerClusterOptions,
+  findFormerCluster,
+} from "../lifecycle/bootstrap/former-cluster.ts";
+import { shouldAdoptPeerUrls } from "../lifecycle/bootstrap/ignored-bootstrap-flags.ts";
+import { findEarlierBackups, RestoreRequired } from "../lifecycle/bootstrap/initial-snapshot.ts";
+import { type JoinOptions, joinIfNeeded } from "../lifecycle/bootstrap/join.ts";
+import type { RejoinFile } from "../lifecycle/bootstrap/rejoin-file.ts";
+import { repairIfNeeded } from "../lifecycle/bootstrap/repair.ts";
+import {
+  type Identity,
+  type InitialPeer,
+  type JoinedCluster,
+  otherPeerUrls,
+  StartError,
+} from "../lifecycle/datadir/identity.ts";
 import type { DialOptions } from "../peers/dial.ts";
 import { fetchCluster, fetchClusterAt, type RunningCluster } from "../peers/fetch-cluster.ts";
 import { sendNewMemberRequest } from "../peers/join-exchange.ts";

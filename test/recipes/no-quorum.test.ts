@@ -1,7 +1,7 @@
 // A process that starts while the cluster has no quorum: its errors name the cause, and with `lazy` it uses a survivor's data.
 import assert from "node:assert/strict";
-import { ConfigReleases } from "../../recipes/experimental/releases/config-releases.ts";
-import { releaseSource } from "../../recipes/experimental/releases/release-source.ts";
+import { ConfigReleases } from "../../recipes/config/releases/config-releases.ts";
+import { releaseSource } from "../../recipes/config/releases/release-source.ts";
 import { clusterSource, loadConfig, Mutex, Registry } from "../../recipes/index.ts";
 import type { Client, StandardSchema } from "../../sdk/index.ts";
 import { leaderOf } from "../robustness/sim/world.ts";

@@ -9,10 +9,10 @@ import { clusterSource, loadConfig, Mutex, openSession, Registry, Topic } from "
 import { type Client, type ClientOptions, connect, type QuorateError, type StandardSchema } from "../../sdk/index.ts";
 import { Mirror } from "../../tools/cli/mirror/mirror.ts";
 import { fastArgs, fastClient, lenientLiveness } from "../sdk/harness.ts";
-import { goValue, startDiscovery } from "../tools/discovery/http-support.ts";
 import { Faults } from "../support/faults.ts";
 import { isEtcdOnly, type Target, targets } from "../support/server-under-test.ts";
 import { waitFor } from "../support/wait.ts";
+import { goValue, startDiscovery } from "../tools/discovery/http-support.ts";
 
 const bump = ["--bump-revision=1000000", "--mark-compacted"];
 const credentials = { username: "root", password: "secret" };

@@ -2,9 +2,9 @@
 import assert from "node:assert/strict";
 import { cpSync, readdirSync, readFileSync, statSync } from "node:fs";
 import { join } from "node:path";
-import { resolveConfig } from "../../tools/cli/serve/resolve-config.ts";
 import { type Logger, silentLogger } from "../../server/lib/logger.ts";
 import { type RunningMember, startMember } from "../../server/server.ts";
+import { resolveConfig } from "../../tools/cli/serve/resolve-config.ts";
 
 /** Starts a member on ephemeral ports and resolves when it is ready. `more` lists additional flags. */
 export async function startLocalMember(

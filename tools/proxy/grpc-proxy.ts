@@ -15,7 +15,12 @@ import { guardHttp } from "../../server/services/http/http-access.ts";
 import { ConnectionMux } from "../../server/transport/connection-mux.ts";
 import { createCallMetrics } from "../../server/transport/grpc/call-metrics.ts";
 import { GrpcServer } from "../../server/transport/grpc-server.ts";
-import { type HttpHandler, type HttpResponse, readBody, textResponse } from "../../server/transport/http/http-handler.ts";
+import {
+  type HttpHandler,
+  type HttpResponse,
+  readBody,
+  textResponse,
+} from "../../server/transport/http/http-handler.ts";
 import type { KeepaliveOptions } from "../../server/transport/http2/keepalive.ts";
 import { completeLimits, type TransportLimits } from "../../server/transport/limits.ts";
 import type { TlsContext } from "../../server/transport/tls/tls-context.ts";

@@ -16,6 +16,11 @@ import { scrub } from "../../core/state/scrub.ts";
 import type { StateMachine } from "../../core/state/state-machine.ts";
 import { WorkBudget } from "../../core/state/work-budget.ts";
 import type { Wal } from "../../core/wal/wal.ts";
+import type { Clock } from "../../lib/clock.ts";
+import type { Disk } from "../../lib/disk.ts";
+import type { Logger } from "../../lib/logger.ts";
+import { nextTurn } from "../../lib/sleep.ts";
+import { hasDirectoryId, type KnownDirectories } from "../../peers/known-directories.ts";
 import {
   hasIdentity,
   type Identity,
@@ -25,11 +30,6 @@ import {
   StartError,
 } from "../datadir/identity.ts";
 import { copyBackAdvice, describeSetAside, isSettingAside } from "../datadir/set-aside.ts";
-import type { Clock } from "../../lib/clock.ts";
-import type { Disk } from "../../lib/disk.ts";
-import type { Logger } from "../../lib/logger.ts";
-import { nextTurn } from "../../lib/sleep.ts";
-import { hasDirectoryId, type KnownDirectories } from "../../peers/known-directories.ts";
 import { createForceFence } from "./force-fence.ts";
 import type { RegistrationOptions } from "./register-data-dir.ts";
 

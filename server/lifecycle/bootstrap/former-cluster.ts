@@ -3,7 +3,6 @@
 import { join } from "node:path";
 import type { MemberConfig } from "../../config.ts";
 import { areLoopback, isValidPeerUrl } from "../../core/replica/membership/peer-urls.ts";
-import { StartError } from "../datadir/identity.ts";
 import { readCheckedJson, writeCheckedJson } from "../../lib/checked-json.ts";
 import type { Clock } from "../../lib/clock.ts";
 import type { Disk } from "../../lib/disk.ts";
@@ -11,6 +10,7 @@ import type { Logger } from "../../lib/logger.ts";
 import { sleep } from "../../lib/sleep.ts";
 import type { Hello } from "../../peers/hello.ts";
 import { peerTimeouts } from "../../peers/timeouts.ts";
+import { StartError } from "../datadir/identity.ts";
 import type { RejoinRecord } from "./rejoin-file.ts";
 
 /** What a member without data knows about the cluster that it belonged to. */

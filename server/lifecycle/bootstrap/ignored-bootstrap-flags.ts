@@ -4,8 +4,8 @@
 import type { MemberConfig } from "../../config.ts";
 import { areLoopback, defaultPeerUrls, isValidPeerUrl } from "../../core/replica/membership/peer-urls.ts";
 import type { Member } from "../../core/state/cluster/member-codec.ts";
-import { otherPeerUrls } from "../datadir/identity.ts";
 import { shellQuote } from "../../lib/shell-quote.ts";
+import { otherPeerUrls } from "../datadir/identity.ts";
 
 /**
  * Whether `--initial-advertise-peer-urls` takes effect after the first start. It does for a single member that no other

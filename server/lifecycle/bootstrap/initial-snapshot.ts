@@ -12,10 +12,10 @@ import {
   withLocation,
 } from "../../backup/location.ts";
 import type { MemberConfig } from "../../config.ts";
-import { lockDir } from "../datadir/dir-lock.ts";
-import { otherPeerUrls, StartError, unfinishedName } from "../datadir/identity.ts";
 import type { Clock } from "../../lib/clock.ts";
 import type { Logger } from "../../lib/logger.ts";
+import { lockDir } from "../datadir/dir-lock.ts";
+import { otherPeerUrls, StartError, unfinishedName } from "../datadir/identity.ts";
 
 const listTimeoutMs = 60_000;
 

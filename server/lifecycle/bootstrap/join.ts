@@ -12,6 +12,12 @@ import { areSameUrls } from "../../core/replica/membership/peer-urls.ts";
 import type { Member } from "../../core/state/cluster/member-codec.ts";
 import { memberIdOf } from "../../core/state/cluster/member-id.ts";
 import { acceptedFeatureVersions } from "../../core/state/feature-version.ts";
+import { readCheckedJson, writeCheckedJson } from "../../lib/checked-json.ts";
+import type { Clock } from "../../lib/clock.ts";
+import type { Disk } from "../../lib/disk.ts";
+import type { Logger } from "../../lib/logger.ts";
+import { sleep } from "../../lib/sleep.ts";
+import { hasDirectoryId } from "../../peers/known-directories.ts";
 import {
   type JoinedCluster,
   lostQuorumAdvice,
@@ -20,12 +26,6 @@ import {
   StartError,
 } from "../datadir/identity.ts";
 import { describeSetAside } from "../datadir/set-aside.ts";
-import { readCheckedJson, writeCheckedJson } from "../../lib/checked-json.ts";
-import type { Clock } from "../../lib/clock.ts";
-import type { Disk } from "../../lib/disk.ts";
-import type { Logger } from "../../lib/logger.ts";
-import { sleep } from "../../lib/sleep.ts";
-import { hasDirectoryId } from "../../peers/known-directories.ts";
 import type { FormerCluster } from "./former-cluster.ts";
 import { findRejoinRecord, type RejoinFile } from "./rejoin-file.ts";
 

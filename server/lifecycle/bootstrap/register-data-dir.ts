@@ -3,12 +3,12 @@
 import { join } from "node:path";
 import type { ConfState } from "../../core/raft/types.ts";
 import type { Transport } from "../../core/replica/transport.ts";
-import { type Identity, type InitialPeer, StartError } from "../datadir/identity.ts";
 import type { Clock, Timer } from "../../lib/clock.ts";
 import type { Disk } from "../../lib/disk.ts";
 import type { Logger } from "../../lib/logger.ts";
 import { KnownDirectories } from "../../peers/known-directories.ts";
 import { PeerVerifier, type PeerVerifierOptions } from "../../peers/peer-verifier.ts";
+import { type Identity, type InitialPeer, StartError } from "../datadir/identity.ts";
 
 /** Delay before the first warning about missing members, and the interval between later ones. */
 const reminderMs = { first: 3000, later: 60_000 } as const;

@@ -8,9 +8,9 @@ import { minRepairVoters } from "../../core/replica/membership/repair-handler.ts
 import type { Replica } from "../../core/replica/replica.ts";
 import { credentialDigest } from "../../core/state/cluster/member-id.ts";
 import { requiredFeatureVersions } from "../../core/state/feature-version.ts";
-import { StartError } from "../datadir/identity.ts";
 import { readCheckedJson, writeCheckedJson } from "../../lib/checked-json.ts";
 import type { Disk } from "../../lib/disk.ts";
+import { StartError } from "../datadir/identity.ts";
 
 /** IDs are hexadecimal. */
 export interface RejoinRecord {

@@ -4,6 +4,8 @@ import { join } from "node:path";
 import { LostEntriesError } from "../../core/raft/lost-entries.ts";
 import { CorruptStoreError, isCorruption } from "../../core/replica/maintenance/corruption-handler.ts";
 import { unreadableText } from "../../core/storage/backend.ts";
+import { sleep } from "../../lib/sleep.ts";
+import { hasDirectoryId } from "../../peers/known-directories.ts";
 import { hasIdentity, MissingDataError, recoveryAdvice, StartError } from "../datadir/identity.ts";
 import {
   type Damage,
@@ -15,8 +17,6 @@ import {
 } from "../datadir/quarantine.ts";
 import { type DataDirs, setAside, setAsideName } from "../datadir/set-aside.ts";
 import { checkWalDir, defaultWalDir, hasDefaultWal } from "../datadir/wal-dir.ts";
-import { sleep } from "../../lib/sleep.ts";
-import { hasDirectoryId } from "../../peers/known-directories.ts";
 import { Joiner, type JoinerOptions } from "./join.ts";
 import { openDirectories } from "./register-data-dir.ts";
 import { localRejoinFile, readRejoinFile } from "./rejoin-file.ts";

@@ -8,13 +8,13 @@
 import { connect } from "node:net";
 import { join } from "node:path";
 import { withLookupHints } from "../../../sdk/internal/own-address.ts";
-import { StartError } from "../datadir/identity.ts";
 import { readCheckedJson, writeCheckedJson } from "../../lib/checked-json.ts";
 import type { Clock } from "../../lib/clock.ts";
 import type { Disk } from "../../lib/disk.ts";
 import type { Logger } from "../../lib/logger.ts";
 import { sleep } from "../../lib/sleep.ts";
 import { isListenUrl, parseListenUrl } from "../../transport/listen-url.ts";
+import { StartError } from "../datadir/identity.ts";
 
 export interface RestoreRecord {
   /** The lineage to continue; 0 starts a new one. */

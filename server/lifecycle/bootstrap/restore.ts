@@ -13,15 +13,6 @@ import { initialFeatureVersion, supportedFeatureVersions } from "../../core/stat
 import { BufferedBackend } from "../../core/storage/buffered-backend.ts";
 import { fsyncCurrentGeneration } from "../../core/storage/generations.ts";
 import { LmdbStore } from "../../core/storage/lmdb-store.ts";
-import { DataDirLockedError, lockDir, lockFileNames } from "../datadir/dir-lock.ts";
-import {
-  type FirstMember,
-  localBackupsName,
-  otherPeerUrls,
-  StartError,
-  unfinishedName,
-  writeOriginalIdentity,
-} from "../datadir/identity.ts";
 import type { Logger } from "../../lib/logger.ts";
 import { noMetrics } from "../../lib/metrics/metrics.ts";
 import { fsyncParents, parentsToSync, systemDisk } from "../../lib/system/system-disk.ts";
@@ -31,6 +22,15 @@ import { caNames } from "../../pki/pki-paths.ts";
 import { openCas } from "../../pki/recovery.ts";
 import { endRetirement, settleRetirement } from "../../pki/retire.ts";
 import { tlsMarkerName } from "../../pki/start-policy.ts";
+import { DataDirLockedError, lockDir, lockFileNames } from "../datadir/dir-lock.ts";
+import {
+  type FirstMember,
+  localBackupsName,
+  otherPeerUrls,
+  StartError,
+  unfinishedName,
+  writeOriginalIdentity,
+} from "../datadir/identity.ts";
 import {
   defaultSessionTtlMs,
   type RestoreRecord,

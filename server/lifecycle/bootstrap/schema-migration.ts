@@ -3,11 +3,11 @@
 import { join } from "node:path";
 import { createGeneration, findSchema1Store, storeExists } from "../../core/storage/generations.ts";
 import { copyStore } from "../../core/storage/lmdb-copy.ts";
-import { currentFormat, MissingDataError, raiseFormat, StartError, storedFormat } from "../datadir/identity.ts";
-import { isSettingAside } from "../datadir/set-aside.ts";
 import type { Logger } from "../../lib/logger.ts";
 import { systemDisk as disk } from "../../lib/system/system-disk.ts";
 import { hasDirectoryId } from "../../peers/known-directories.ts";
+import { currentFormat, MissingDataError, raiseFormat, StartError, storedFormat } from "../datadir/identity.ts";
+import { isSettingAside } from "../datadir/set-aside.ts";
 
 /**
  * Does nothing unless the member directory has storage schema 1, or its migration was interrupted. Call it with the

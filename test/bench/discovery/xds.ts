@@ -6,10 +6,10 @@ import { WatchRequest, WatchResponse } from "../../../proto/gen/etcdserverpb/rpc
 import { connect } from "../../../sdk/index.ts";
 import { typeUrlOf } from "../../../tools/discovery/xds/envoy-types.ts";
 import { startDiscoveryProcess } from "../../compat/interop/discovery-process.ts";
-import { goValue } from "../../tools/discovery/http-support.ts";
-import { adsPath, decodeResponse, encodeRequest } from "../../tools/discovery/xds-support.ts";
 import { freePorts } from "../../support/free-ports.ts";
 import { installedTargets } from "../../support/server-under-test.ts";
+import { goValue } from "../../tools/discovery/http-support.ts";
+import { adsPath, decodeResponse, encodeRequest } from "../../tools/discovery/xds-support.ts";
 import { median } from "../lib/statistics.ts";
 import { formatTable } from "../lib/text-table.ts";
 import { numberOf, UsageError } from "../options.ts";

@@ -4,8 +4,8 @@ import { readFileSync } from "node:fs";
 import { test } from "node:test";
 import { descriptions, proxyDescriptions } from "../../../server/lib/metrics/metric-descriptions.ts";
 import { PrometheusMetrics } from "../../../server/lib/metrics/prometheus-metrics.ts";
-import { etcdFlags } from "../../tools/cli/serve/etcd-flags.ts";
 import { externalPath } from "../../support/external-data.ts";
+import { etcdFlags } from "../../tools/cli/serve/etcd-flags.ts";
 import { missingMetrics } from "./surface-metrics.ts";
 
 const inventory = readFileSync(externalPath("spec/etcd-surface.md"), "utf8");

@@ -1,10 +1,10 @@
 // Checks that none of etcd's RPCs, commands and metrics is missing without a reason.
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { PrometheusMetrics } from "../../../server/lib/metrics/prometheus-metrics.ts";
 import { loadCommands } from "../../../tools/cli/client/command-description.ts";
 import { commandTable } from "../../../tools/cli/client/commands-table.ts";
 import { globalFlags } from "../../../tools/cli/client/global-flags.ts";
-import { PrometheusMetrics } from "../../../server/lib/metrics/prometheus-metrics.ts";
 import { commandFlags, globalFlagNames, missingCommands } from "./surface-commands.ts";
 import { etcdMethods } from "./surface-methods.ts";
 import { missingMetrics } from "./surface-metrics.ts";

@@ -2,11 +2,11 @@
 import assert from "node:assert/strict";
 import { Registry } from "../../../recipes/index.ts";
 import { type Client, connect } from "../../../sdk/index.ts";
-import { enableAuth, type HealthEntry } from "../../tools/discovery/consul-support.ts";
-import { ask } from "../../tools/discovery/http-support.ts";
 import { freePorts } from "../../support/free-ports.ts";
 import { startMisconfigured } from "../../support/misconfigured-instance.ts";
 import type { ServerUnderTest } from "../../support/server-under-test.ts";
+import { enableAuth, type HealthEntry } from "../../tools/discovery/consul-support.ts";
+import { ask } from "../../tools/discovery/http-support.ts";
 import { startBackground } from "./background-program.ts";
 import { endpointsOf, startDiscoveryProcess, tryGet, waitWhileRunning } from "./discovery-process.ts";
 import { type Outcome, outcomeOf, runCases } from "./outcomes.ts";

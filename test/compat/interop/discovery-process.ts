@@ -1,10 +1,11 @@
 // Runs `quorate registry serve` as a child process.
-import { ask } from "../../tools/discovery/http-support.ts";
+
 import { freePorts } from "../../support/free-ports.ts";
 import { quorateProgram } from "../../support/paths.ts";
 import type { TestProcess } from "../../support/process.ts";
 import type { ServerUnderTest } from "../../support/server-under-test.ts";
 import { waitFor } from "../../support/wait.ts";
+import { ask } from "../../tools/discovery/http-support.ts";
 import { startBackground } from "./background-program.ts";
 
 export interface DiscoveryProcess extends AsyncDisposable {

@@ -3,12 +3,12 @@
 import assert from "node:assert/strict";
 import { Resolver } from "node:dns/promises";
 import Consul from "consul";
-import { ask } from "../../tools/discovery/http-support.ts";
 import { freePorts } from "../../support/free-ports.ts";
 import { quorateProgram } from "../../support/paths.ts";
 import type { TestProcess } from "../../support/process.ts";
 import type { ServerUnderTest } from "../../support/server-under-test.ts";
 import { sleep, waitFor } from "../../support/wait.ts";
+import { ask } from "../../tools/discovery/http-support.ts";
 import { startBackground } from "./background-program.ts";
 import { type Outcome, outcomeOf } from "./outcomes.ts";
 

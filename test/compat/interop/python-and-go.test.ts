@@ -6,7 +6,6 @@ import { type TestContext, test } from "node:test";
 import { Mutex, Registry } from "../../../recipes/index.ts";
 import { connect } from "../../../sdk/index.ts";
 import { caFileOf, leafFileOf } from "../../../server/pki/pki-paths.ts";
-import { cleanEnvironment, longTimeouts } from "../../tools/cli/run-program.ts";
 import { blockWith } from "../../e2e/guide/js-examples.ts";
 import { quorateProgram } from "../../support/paths.ts";
 import { launch, mustRun } from "../../support/process.ts";
@@ -14,6 +13,7 @@ import { requires } from "../../support/requirements.ts";
 import { SecureCluster } from "../../support/secure-cluster.ts";
 import { tempDir } from "../../support/temp-dir.ts";
 import { waitFor } from "../../support/wait.ts";
+import { cleanEnvironment, longTimeouts } from "../../tools/cli/run-program.ts";
 import { pythonWith, sources } from "./prepare.ts";
 
 const block = (part: string): string => blockWith("python-and-go.md", part);

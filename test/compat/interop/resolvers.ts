@@ -7,11 +7,11 @@ import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { connect } from "../../../sdk/index.ts";
-import { goValue } from "../../tools/discovery/http-support.ts";
 import { freePorts } from "../../support/free-ports.ts";
 import { quorateProgram } from "../../support/paths.ts";
 import type { ServerUnderTest } from "../../support/server-under-test.ts";
 import { waitFor } from "../../support/wait.ts";
+import { goValue } from "../../tools/discovery/http-support.ts";
 import { startBackground } from "./background-program.ts";
 import { type Outcome, outcomeOf } from "./outcomes.ts";
 

@@ -5,10 +5,10 @@ import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { parse } from "yaml";
+import type { MemberConfig } from "../../../server/config.ts";
 import type { Environment } from "../../../tools/cli/client/flag-values.ts";
 import { resolveConfig } from "../../../tools/cli/serve/resolve-config.ts";
 import { formatProblems } from "../../../tools/cli/serve/setting.ts";
-import type { MemberConfig } from "../../../server/config.ts";
 import { repositoryRoot } from "../../support/paths.ts";
 import { tempDir } from "../../support/temp-dir.ts";
 

@@ -4,7 +4,6 @@ import { mkdirSync, mkdtempSync, readdirSync, readFileSync, renameSync, rmSync, 
 import { tmpdir } from "node:os";
 import { basename, join } from "node:path";
 import { after, before, type TestContext, test } from "node:test";
-import { XdsClient } from "../../tools/discovery/xds-support.ts";
 import { freePorts } from "../../support/free-ports.ts";
 import { repositoryRoot } from "../../support/paths.ts";
 import { launch, mustRun, type TestProcess } from "../../support/process.ts";
@@ -13,6 +12,7 @@ import { readyText } from "../../support/server-under-test.ts";
 import { tempDir } from "../../support/temp-dir.ts";
 import { waitFor } from "../../support/wait.ts";
 import { longTimeouts } from "../../tools/cli/run-program.ts";
+import { XdsClient } from "../../tools/discovery/xds-support.ts";
 
 const buildDir = mkdtempSync(join(tmpdir(), "quorate-test-"));
 let executable = "";

@@ -42,7 +42,8 @@ const files = {
 
 function createCheckout(t: TestContext): string {
   const cwd = tempDir(t);
-  for (const dir of ["server", "tools", "sdk", "recipes", "proto/gen", "test"]) mkdirSync(join(cwd, dir), { recursive: true });
+  for (const dir of ["server", "tools", "sdk", "recipes", "proto/gen", "test"])
+    mkdirSync(join(cwd, dir), { recursive: true });
   for (const [path, text] of Object.entries(files)) {
     mkdirSync(dirname(join(cwd, path)), { recursive: true });
     writeFileSync(join(cwd, path), text);

@@ -17,7 +17,6 @@ import type { StandardSchema } from "../../../sdk/index.ts";
 import { systemClock } from "../../../sdk/internal/clock.ts";
 import { toVariables } from "../../../tools/cli/config/environment.ts";
 import { fc } from "../../support/fast-check.ts";
-import { silent } from "../experimental/releases/releases-support.ts";
 import {
   type Choose,
   libraries,
@@ -28,6 +27,7 @@ import {
   settingsOf,
   taggedUnions,
 } from "./config-binding-cases.ts";
+import { silent } from "./releases/releases-support.ts";
 
 type Texts = Record<string, string>;
 type State = ConfigSourceState | Promise<ConfigSourceState>;

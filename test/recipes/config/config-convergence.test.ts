@@ -20,7 +20,7 @@ import { replaceFile } from "../../../sdk/internal/atomic-file.ts";
 import { createRandom, type Random } from "../../../server/lib/random.ts";
 import { type SimulatedClient, simulate } from "../../support/simulation.ts";
 import { sleep, waitFor } from "../../support/wait.ts";
-import { silent, startWith } from "../experimental/releases/releases-support.ts";
+import { silent, startWith } from "./releases/releases-support.ts";
 
 const seedCount = Number(process.env["QUORATE_CONFIG_SEEDS"] ?? 20);
 

@@ -18,8 +18,8 @@ import {
 } from "../../../recipes/index.ts";
 import { tempDir } from "../../support/temp-dir.ts";
 import { waitFor } from "../../support/wait.ts";
-import { silent } from "../experimental/releases/releases-support.ts";
 import { connectThroughProxy, eachTarget } from "../support.ts";
+import { silent } from "./releases/releases-support.ts";
 
 const schema = z.object({ db: z.string() });
 type Options = Partial<Parameters<typeof loadConfig<typeof schema>>[0]>;

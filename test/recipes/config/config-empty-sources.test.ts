@@ -22,8 +22,8 @@ import { createRandom, type Random } from "../../../server/lib/random.ts";
 import { searchSeed } from "../../support/seed.ts";
 import { tempDir } from "../../support/temp-dir.ts";
 import { waitFor } from "../../support/wait.ts";
-import { silent } from "../experimental/releases/releases-support.ts";
 import { connectThroughProxy, eachTarget, type ProxiedClient } from "../support.ts";
+import { silent } from "./releases/releases-support.ts";
 
 const layouts = [
   ["prefix"],

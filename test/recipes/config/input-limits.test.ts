@@ -19,8 +19,8 @@ import { jsonCodec } from "../../../sdk/index.ts";
 import { isTooDeep } from "../../../sdk/internal/json-fields.ts";
 import { fc } from "../../support/fast-check.ts";
 import { tempDir } from "../../support/temp-dir.ts";
-import { silent } from "../experimental/releases/releases-support.ts";
 import { eachTarget } from "../support.ts";
+import { silent } from "./releases/releases-support.ts";
 
 const nested = (depth: number): string => `${'{"a":'.repeat(depth)}1${"}".repeat(depth)}`;
 const lines = (count: number, line: (index: number) => string): string =>

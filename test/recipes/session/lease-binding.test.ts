@@ -4,14 +4,14 @@ import { test } from "node:test";
 import { pathToFileURL } from "node:url";
 import { Mutex, openSession, Registry } from "../../../recipes/index.ts";
 import { type Client, type ClientOptions, connect } from "../../../sdk/index.ts";
-import { runInProcess } from "../../tools/cli/run-program.ts";
-import { startProxy } from "../../tools/proxy/support.ts";
 import { startHttp2Proxy } from "../../support/http2-proxy.ts";
 import { LocalCluster } from "../../support/local-cluster.ts";
 import { repositoryRoot } from "../../support/paths.ts";
 import { launchNode } from "../../support/process.ts";
 import { TcpProxy } from "../../support/tcp-proxy.ts";
 import { waitFor } from "../../support/wait.ts";
+import { runInProcess } from "../../tools/cli/run-program.ts";
+import { startProxy } from "../../tools/proxy/support.ts";
 import { eachTarget } from "../support.ts";
 
 /** No test waits for this TTL, so only the option can end a session. */

@@ -2,7 +2,6 @@
 import assert from "node:assert/strict";
 import { gzipSync } from "node:zlib";
 import { ClientError, Metadata, Status } from "nice-grpc";
-import { cleanEnvironment } from "../../tools/cli/run-program.ts";
 import { budgetBytes, credentials, enableAuth } from "../../server/limits/limited-member.ts";
 import { field, RawGrpc } from "../../server/limits/raw-grpc.ts";
 import { logIn, rangeOf, rangePath } from "../../server/limits/slow-loads.ts";
@@ -13,6 +12,7 @@ import { isAlive, launchNode, type TestProcess } from "../../support/process.ts"
 import { quorateTarget, type ServerUnderTest } from "../../support/server-under-test.ts";
 import { sleep, waitFor } from "../../support/wait.ts";
 import { onlyRequest, openWire, type Wire } from "../../support/wire.ts";
+import { cleanEnvironment } from "../../tools/cli/run-program.ts";
 import { type Feature, keys, leaseId } from "./calls.ts";
 import type { AbusiveClient, Path } from "./paths.ts";
 

@@ -4,7 +4,6 @@ import { existsSync, mkdirSync, mkdtempSync, renameSync, rmSync } from "node:fs"
 import { tmpdir } from "node:os";
 import { basename, join } from "node:path";
 import { type Client, type ClientOptions, clientOptionsFromEnv, connect } from "../../../sdk/index.ts";
-import { cleanEnvironment, longTimeouts } from "../../tools/cli/run-program.ts";
 import { freeUrls, type MemberUrls, memberFlags } from "../../support/members.ts";
 import { quorateProgram } from "../../support/paths.ts";
 import { launchNode, mustRun, type RunResult, run, type TestProcess } from "../../support/process.ts";
@@ -12,6 +11,7 @@ import { joinFlagsOf } from "../../support/secure-cluster.ts";
 import { readyText } from "../../support/server-under-test.ts";
 import { succeeds } from "../../support/succeeds.ts";
 import { waitFor } from "../../support/wait.ts";
+import { cleanEnvironment, longTimeouts } from "../../tools/cli/run-program.ts";
 import { lastAdviceIn } from "./reading.ts";
 
 export interface Shape {

@@ -4,11 +4,11 @@ import assert from "node:assert/strict";
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
-import { runProgram } from "../../tools/cli/run-program.ts";
 import { freePorts } from "../../support/free-ports.ts";
 import { quorateProgram } from "../../support/paths.ts";
 import { hasEtcdSeries, programPath, requires } from "../../support/requirements.ts";
 import { sleep } from "../../support/wait.ts";
+import { runProgram } from "../../tools/cli/run-program.ts";
 import { Cluster } from "./cluster/cluster.ts";
 import { MemberProcess, type UnexpectedEnd } from "./cluster/member-process.ts";
 

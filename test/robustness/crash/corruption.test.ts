@@ -10,11 +10,11 @@ import { type TableName, tableNames } from "../../../server/core/storage/tables.
 import { frameAt } from "../../../server/core/wal/frame-codec.ts";
 import { decodeSegmentHeader, segmentDataStart } from "../../../server/core/wal/segment.ts";
 import { WalError } from "../../../server/core/wal/wal-error.ts";
-import { loadIdentity, StartError } from "../../../server/lifecycle/datadir/identity.ts";
 import { noMetrics } from "../../../server/lib/metrics/metrics.ts";
 import { createRandom } from "../../../server/lib/random.ts";
 import { systemClock } from "../../../server/lib/system/system-clock.ts";
 import { systemDisk } from "../../../server/lib/system/system-disk.ts";
+import { loadIdentity, StartError } from "../../../server/lifecycle/datadir/identity.ts";
 import { iterations } from "../../support/iterations.ts";
 import { contentOf, copyOf, startLocalMember } from "../../support/local-member.ts";
 import { seedFromEnvironment } from "../../support/seed.ts";

@@ -4,13 +4,13 @@ import assert from "node:assert/strict";
 import { existsSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
-import { cleanEnvironment, runQuorate } from "../../tools/cli/run-program.ts";
 import { type MemberSpec, memberFlags, planMembers } from "../../support/members.ts";
 import { quorateProgram } from "../../support/paths.ts";
 import { launchNode, type TestProcess } from "../../support/process.ts";
 import { createMember, readyText } from "../../support/server-under-test.ts";
 import { tempDir } from "../../support/temp-dir.ts";
 import { waitFor } from "../../support/wait.ts";
+import { cleanEnvironment, runQuorate } from "../../tools/cli/run-program.ts";
 import { AcknowledgedWrites, shortWalRetention } from "./fs-faults/writes.ts";
 
 const codes = { io: 5, corrupt: -30793 } as const;

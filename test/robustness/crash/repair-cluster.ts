@@ -4,12 +4,12 @@ import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { Mutex } from "../../../recipes/index.ts";
 import { type Client, connect, QuorateError } from "../../../sdk/index.ts";
-import { cleanEnvironment, runInProcess } from "../../tools/cli/run-program.ts";
 import { type MemberSpec, memberFlags, planMembers } from "../../support/members.ts";
 import { quorateProgram } from "../../support/paths.ts";
 import { launchNode, type TestProcess } from "../../support/process.ts";
 import { readyText } from "../../support/server-under-test.ts";
 import { sleep, waitFor } from "../../support/wait.ts";
+import { cleanEnvironment, runInProcess } from "../../tools/cli/run-program.ts";
 
 export const sampleKeys = Array.from({ length: 300 }, (_, index) => `sample/key-${1000 + index}`);
 export const sampleValueOf = (key: string): string => `value of ${key.slice(-4)} `.repeat(4);

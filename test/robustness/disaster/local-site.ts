@@ -4,9 +4,9 @@ import { rmSync } from "node:fs";
 import { join } from "node:path";
 import { connect } from "../../../sdk/index.ts";
 import type { RunningMember } from "../../../server/server.ts";
-import { runInProcess } from "../../tools/cli/run-program.ts";
 import { startLocalMember } from "../../support/local-member.ts";
 import { freeUrls, identityFlags, memberFlags } from "../../support/members.ts";
+import { runInProcess } from "../../tools/cli/run-program.ts";
 import type { Site } from "./drill.ts";
 
 export interface LocalSite extends Site, AsyncDisposable {

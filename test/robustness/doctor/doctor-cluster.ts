@@ -6,7 +6,6 @@ import { join } from "node:path";
 import { type Client, type ClientOptions, connect } from "../../../sdk/index.ts";
 import { shellQuote } from "../../../server/lib/shell-quote.ts";
 import type { Finding } from "../../../tools/diagnostics/index.ts";
-import { cleanEnvironment, runInProcess, runProgram } from "../../tools/cli/run-program.ts";
 import { type Authority, TestPki } from "../../server/transport/support/certificates.ts";
 import { freePorts } from "../../support/free-ports.ts";
 import { memberFlags } from "../../support/members.ts";
@@ -14,6 +13,7 @@ import { quorateProgram } from "../../support/paths.ts";
 import { launch, type TestProcess } from "../../support/process.ts";
 import { programPath } from "../../support/requirements.ts";
 import { waitFor } from "../../support/wait.ts";
+import { cleanEnvironment, runInProcess, runProgram } from "../../tools/cli/run-program.ts";
 import { DataVolume } from "../chaos/cluster/data-volume.ts";
 import { PeerNetwork } from "../chaos/cluster/peer-network.ts";
 

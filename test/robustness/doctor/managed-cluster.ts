@@ -2,8 +2,8 @@
 import assert from "node:assert/strict";
 import { rmSync } from "node:fs";
 import { join } from "node:path";
-import { runInProcess } from "../../tools/cli/run-program.ts";
 import { asTerminal, joinFlagsOf, SecureCluster } from "../../support/secure-cluster.ts";
+import { runInProcess } from "../../tools/cli/run-program.ts";
 import { diagnose, runAdvice } from "./doctor-cluster.ts";
 
 export async function testManagedCluster(): Promise<void> {

@@ -4,10 +4,10 @@ import { readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { connectedForMs } from "../../../server/core/replica/membership/checks.ts";
 import type { Finding } from "../../../tools/diagnostics/index.ts";
-import { runInProcess } from "../../tools/cli/run-program.ts";
 import { freePorts } from "../../support/free-ports.ts";
 import { joinFlagsOf } from "../../support/secure-cluster.ts";
 import { sleep } from "../../support/wait.ts";
+import { runInProcess } from "../../tools/cli/run-program.ts";
 import type { DoctorCluster, DoctorMember } from "./doctor-cluster.ts";
 import { quoted, type Scenario } from "./scenario.ts";
 

@@ -3,7 +3,6 @@ import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import type { TestContext } from "node:test";
 import { type Client, connect } from "../../../sdk/index.ts";
-import { cleanEnvironment } from "../../tools/cli/run-program.ts";
 import { callAuth } from "../../server/services/auth/open-streams.ts";
 import { type CertificateFiles, TestPki } from "../../server/transport/support/certificates.ts";
 import { freePorts } from "../../support/free-ports.ts";
@@ -12,6 +11,7 @@ import { quorateProgram } from "../../support/paths.ts";
 import { launchNode, type TestProcess } from "../../support/process.ts";
 import { SecureCluster } from "../../support/secure-cluster.ts";
 import { readyText } from "../../support/server-under-test.ts";
+import { cleanEnvironment } from "../../tools/cli/run-program.ts";
 import type { Meter } from "./meter.ts";
 
 export const host = "127.0.0.1";

@@ -2,8 +2,8 @@
 // applied index and state, every lease must expire, and reads and writes must succeed on each member.
 
 import { rootName } from "../../../server/core/state/auth/auth-store.ts";
-import type { InitialPeer } from "../../../server/lifecycle/datadir/identity.ts";
 import type { Random } from "../../../server/lib/random.ts";
+import type { InitialPeer } from "../../../server/lifecycle/datadir/identity.ts";
 import type { LeaseBounds } from "../linearizability/lease-check.ts";
 import type { Request } from "../linearizability/operation.ts";
 import { checkLiveness } from "./liveness.ts";

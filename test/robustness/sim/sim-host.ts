@@ -1,18 +1,19 @@
 // A simulated machine with fixed flags. While its data directory has no identity, it runs the production join code. It
 // then runs a `SimMember` under the ID that it received, with the production join handler and autopilot.
-import { type JoinOptions, joinIfNeeded } from "../../../server/lifecycle/bootstrap/join.ts";
-import { type RejoinFile, type RejoinRecord, readRejoinFile } from "../../../server/lifecycle/bootstrap/rejoin-file.ts";
-import { repairIfNeeded } from "../../../server/lifecycle/bootstrap/repair.ts";
+
 import { isCorruption } from "../../../server/core/replica/maintenance/corruption-handler.ts";
 import type { NewMemberRequest, NewMemberResponse } from "../../../server/core/replica/membership/join-protocol.ts";
 import { supportedFeatureVersions } from "../../../server/core/state/feature-version.ts";
 import { isSegmentName } from "../../../server/core/wal/segment.ts";
+import type { Logger } from "../../../server/lib/logger.ts";
+import type { Random } from "../../../server/lib/random.ts";
+import { type JoinOptions, joinIfNeeded } from "../../../server/lifecycle/bootstrap/join.ts";
+import { type RejoinFile, type RejoinRecord, readRejoinFile } from "../../../server/lifecycle/bootstrap/rejoin-file.ts";
+import { repairIfNeeded } from "../../../server/lifecycle/bootstrap/repair.ts";
 import { type Identity, loadIdentity, MissingDataError } from "../../../server/lifecycle/datadir/identity.ts";
 import { isQuarantined, quarantinePathOf } from "../../../server/lifecycle/datadir/quarantine.ts";
 import { resumeSetAside } from "../../../server/lifecycle/datadir/set-aside.ts";
 import { defaultWalDir } from "../../../server/lifecycle/datadir/wal-dir.ts";
-import type { Logger } from "../../../server/lib/logger.ts";
-import type { Random } from "../../../server/lib/random.ts";
 import { FeatureVersionMonitor } from "../../../server/member/feature-version-monitor.ts";
 import { Membership, type MembershipOptions } from "../../../server/member/membership.ts";
 import { MemoryDisk } from "../../../server/testing/memory-disk.ts";

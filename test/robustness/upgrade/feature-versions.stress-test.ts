@@ -10,12 +10,12 @@ import { supportedFeatureVersions } from "../../../server/core/state/feature-ver
 import { readCheckedJson, writeCheckedJson } from "../../../server/lib/checked-json.ts";
 import { systemDisk } from "../../../server/lib/system/system-disk.ts";
 import { productVersion } from "../../../server/version.ts";
-import { runInProcess } from "../../tools/cli/run-program.ts";
 import { contentOf } from "../../support/local-member.ts";
 import { type MemberSpec, planMembers } from "../../support/members.ts";
 import { createMember } from "../../support/server-under-test.ts";
 import { tempDir } from "../../support/temp-dir.ts";
 import { waitFor } from "../../support/wait.ts";
+import { runInProcess } from "../../tools/cli/run-program.ts";
 import { AcknowledgedWrites, shortWalRetention, withWire } from "../crash/fs-faults/writes.ts";
 import type { Edit } from "../mutation/mutant.ts";
 import { buildWithEdits } from "../mutation/mutate.ts";

@@ -4,11 +4,11 @@ import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { bytesCodec, type Client, type ClientOptions } from "../../../sdk/index.ts";
 import { caFileOf, leafFileOf } from "../../../server/pki/pki-paths.ts";
-import { cleanEnvironment } from "../../tools/cli/run-program.ts";
 import { type MemberUrls, memberFlags } from "../../support/members.ts";
 import { quorateProgram, repositoryRoot } from "../../support/paths.ts";
 import { launch, type TestProcess } from "../../support/process.ts";
 import { readyText } from "../../support/server-under-test.ts";
+import { cleanEnvironment } from "../../tools/cli/run-program.ts";
 import type { WrittenRecipes } from "./fixture-recipes.ts";
 
 export const fixturesDir = join(repositoryRoot, "test", "robustness", "upgrade", "fixtures");

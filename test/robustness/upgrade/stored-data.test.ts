@@ -9,10 +9,10 @@ import { supportedFeatureVersions } from "../../../server/core/state/feature-ver
 import { currentFormat } from "../../../server/lifecycle/datadir/identity.ts";
 import { PkiDir } from "../../../server/pki/pki-dir.ts";
 import { leafFileOf } from "../../../server/pki/pki-paths.ts";
-import { runQuorate } from "../../tools/cli/run-program.ts";
 import { freeUrls, identityFlags } from "../../support/members.ts";
 import { tempDir } from "../../support/temp-dir.ts";
 import { waitFor } from "../../support/wait.ts";
+import { runQuorate } from "../../tools/cli/run-program.ts";
 import {
   app,
   type ClusterState,

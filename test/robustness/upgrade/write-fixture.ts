@@ -6,11 +6,11 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { type Client, type ClientOptions, connect } from "../../../sdk/index.ts";
 import { guardName, lockFileNames } from "../../../server/lifecycle/datadir/dir-lock.ts";
-import { cleanEnvironment, longTimeouts } from "../../tools/cli/run-program.ts";
 import { freeUrls } from "../../support/members.ts";
 import { quorateProgram, repositoryRoot } from "../../support/paths.ts";
 import { mustRun } from "../../support/process.ts";
 import { waitFor } from "../../support/wait.ts";
+import { cleanEnvironment, longTimeouts } from "../../tools/cli/run-program.ts";
 import {
   app,
   type ClusterState,

@@ -6,15 +6,15 @@ import { AuthenticateResponse, MemberListResponse, WatchResponse } from "../../.
 import { LineageResponse } from "../../../proto/gen/quoratepb/lineage.ts";
 import { Mutex } from "../../../recipes/index.ts";
 import { type Client, type ClientOptions, connect } from "../../../sdk/index.ts";
-import { publish } from "../../../server/lifecycle/bootstrap/publish.ts";
 import { silentLogger } from "../../../server/lib/logger.ts";
+import { publish } from "../../../server/lifecycle/bootstrap/publish.ts";
 import type { SimMember } from "../../robustness/sim/sim-member.ts";
-import { startProxy } from "../../tools/proxy/support.ts";
 import { startLocalMember } from "../../support/local-member.ts";
 import { targets } from "../../support/server-under-test.ts";
 import { type Simulation, simulate } from "../../support/simulation.ts";
 import { tempDir } from "../../support/temp-dir.ts";
 import { sleep, waitFor } from "../../support/wait.ts";
+import { startProxy } from "../../tools/proxy/support.ts";
 import { testCertificate, testKey } from "../connection/tls-fixture.ts";
 import { rejection } from "../harness.ts";
 import { ScriptedServer } from "../scripted-server.ts";

@@ -9,11 +9,9 @@ import { mock, test } from "node:test";
 import { clusterSource, loadConfig, Mutex, Registry } from "../../../recipes/index.ts";
 import { type ClientOptions, clientOptionsFromEnv, connect, type StandardSchema } from "../../../sdk/index.ts";
 import { signLeaf } from "../../../server/pki/x509.ts";
-import type { Finding } from "../../../tools/diagnostics/finding.ts";
 import { dayMs } from "../../../server/transport/tls/x509-library.ts";
-import { runInProcess } from "../../tools/cli/run-program.ts";
+import type { Finding } from "../../../tools/diagnostics/finding.ts";
 import { asRoot, ManagedCluster, metricOf, mustRunCli, type Node } from "../../server/pki/managed-cluster.ts";
-import { ask, startDns } from "../../tools/discovery/dns-support.ts";
 import { TestPki } from "../../server/transport/support/certificates.ts";
 import { startLocalMember } from "../../support/local-member.ts";
 import { quorateProgram } from "../../support/paths.ts";
@@ -21,6 +19,8 @@ import { launch } from "../../support/process.ts";
 import { TcpProxy } from "../../support/tcp-proxy.ts";
 import { tempDir } from "../../support/temp-dir.ts";
 import { sleep, waitFor } from "../../support/wait.ts";
+import { runInProcess } from "../../tools/cli/run-program.ts";
+import { ask, startDns } from "../../tools/discovery/dns-support.ts";
 
 // The tests may run as root, and in a container.
 const { access } = fs.promises;

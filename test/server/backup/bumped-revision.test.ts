@@ -3,12 +3,12 @@ import assert from "node:assert/strict";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
 import { connect } from "../../../sdk/index.ts";
-import { runInProcess } from "../../tools/cli/run-program.ts";
 import { quorate } from "../../robustness/disaster/local-site.ts";
 import { startLocalMember } from "../../support/local-member.ts";
 import { programPath, requires } from "../../support/requirements.ts";
 import { etcdTarget } from "../../support/server-under-test.ts";
 import { tempDir } from "../../support/temp-dir.ts";
+import { runInProcess } from "../../tools/cli/run-program.ts";
 import { run } from "./move.ts";
 
 /** Starts a member, and returns a snapshot with what the member reported. */

@@ -5,12 +5,12 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { connect } from "../../../sdk/index.ts";
 import type { RunningMember } from "../../../server/server.ts";
-import { runInProcess } from "../../tools/cli/run-program.ts";
 import { quorate } from "../../robustness/disaster/local-site.ts";
 import { freePorts } from "../../support/free-ports.ts";
 import { startLocalMember } from "../../support/local-member.ts";
 import { longOnly } from "../../support/requirements.ts";
 import { tempDir } from "../../support/temp-dir.ts";
+import { runInProcess } from "../../tools/cli/run-program.ts";
 import { restoreInto } from "./restored.ts";
 
 test("three members restored from one snapshot are one cluster, with its keys, history and leases", async (t) => {

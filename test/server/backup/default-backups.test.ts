@@ -4,11 +4,11 @@ import { copyFileSync, existsSync, readdirSync, rmSync, statSync, truncateSync }
 import { join, resolve } from "node:path";
 import { test } from "node:test";
 import { backupNameOf, parseBackupName } from "../../../server/backup/location.ts";
-import { resolveConfig } from "../../../tools/cli/serve/resolve-config.ts";
 import { currentGeneration } from "../../../server/core/storage/generations.ts";
 import { systemDisk } from "../../../server/lib/system/system-disk.ts";
-import { runInProcess } from "../../tools/cli/run-program.ts";
+import { resolveConfig } from "../../../tools/cli/serve/resolve-config.ts";
 import { waitFor } from "../../support/wait.ts";
+import { runInProcess } from "../../tools/cli/run-program.ts";
 import { asRoot, ManagedCluster, type Node, untilVoter } from "../pki/managed-cluster.ts";
 
 const [hourMs, mebibyte] = [3_600_000, 2 ** 20];

@@ -5,7 +5,6 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { Mutex, openSession } from "../../../recipes/everything.ts";
 import { type Client, connect } from "../../../sdk/index.ts";
-import { resolveConfig } from "../../../tools/cli/serve/resolve-config.ts";
 import { lineageOf } from "../../../server/core/state/cluster/lineage.ts";
 import { currentGeneration } from "../../../server/core/storage/generations.ts";
 import { LmdbStore } from "../../../server/core/storage/lmdb-store.ts";
@@ -13,6 +12,7 @@ import { readCheckedJson, writeCheckedJson } from "../../../server/lib/checked-j
 import { noMetrics } from "../../../server/lib/metrics/metrics.ts";
 import { systemEnv } from "../../../server/member/system-env.ts";
 import { startMemberOn } from "../../../server/server.ts";
+import { resolveConfig } from "../../../tools/cli/serve/resolve-config.ts";
 import { SkippingClock } from "../../support/local-cluster.ts";
 import { copyOf } from "../../support/local-member.ts";
 import { tempDir } from "../../support/temp-dir.ts";

@@ -6,7 +6,6 @@ import { dirname, join } from "node:path";
 import { test } from "node:test";
 import { Mutex, Registry } from "../../../recipes/index.ts";
 import { connect, QuorateError } from "../../../sdk/index.ts";
-import { runInProcess } from "../../tools/cli/run-program.ts";
 import { quorate, startLocalSite } from "../../robustness/disaster/local-site.ts";
 import { iterations } from "../../support/iterations.ts";
 import { startLocalMember } from "../../support/local-member.ts";
@@ -15,6 +14,7 @@ import { hasEtcdSeries, programPath, requires } from "../../support/requirements
 import { etcdTarget } from "../../support/server-under-test.ts";
 import { tempDir } from "../../support/temp-dir.ts";
 import { sleep, waitFor } from "../../support/wait.ts";
+import { runInProcess } from "../../tools/cli/run-program.ts";
 
 const root = { username: "root", password: "secret" };
 const app = { username: "app", password: "other" };

@@ -30,11 +30,11 @@ import {
 } from "../../../server/backup/location.ts";
 import { isExcluded } from "../../../server/backup/s3-agents.ts";
 import { createSelfSigned } from "../../../server/transport/tls/self-signed.ts";
-import { runInProcess } from "../../tools/cli/run-program.ts";
 import { LocalCluster } from "../../support/local-cluster.ts";
 import { type SeaweedFs, startSeaweedFs } from "../../support/seaweedfs.ts";
 import { tempDir } from "../../support/temp-dir.ts";
 import { waitFor } from "../../support/wait.ts";
+import { runInProcess } from "../../tools/cli/run-program.ts";
 
 const { signal } = new AbortController();
 const infoAt = (hour: number, identity = 0xefn) => ({

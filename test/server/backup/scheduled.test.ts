@@ -16,11 +16,11 @@ import { connect } from "../../../sdk/index.ts";
 import { DirectoryStore } from "../../../server/backup/directory-store.ts";
 import { backupNameOf, parseBackupName } from "../../../server/backup/location.ts";
 import { maxCheckIntervalMs } from "../../../server/backup/scheduler.ts";
-import { runInProcess } from "../../tools/cli/run-program.ts";
 import { iterations } from "../../support/iterations.ts";
 import { LocalCluster } from "../../support/local-cluster.ts";
 import { tempDir } from "../../support/temp-dir.ts";
 import { waitFor } from "../../support/wait.ts";
+import { runInProcess } from "../../tools/cli/run-program.ts";
 
 const dayMs = 24 * 3_600_000;
 /** Periods of this length do not end during a test. */

@@ -6,16 +6,16 @@ import { type TestContext, test } from "node:test";
 import { connect } from "../../../sdk/index.ts";
 import { DirectoryStore } from "../../../server/backup/directory-store.ts";
 import { maxCheckIntervalMs } from "../../../server/backup/scheduler.ts";
-import { resolveConfig } from "../../../tools/cli/serve/resolve-config.ts";
 import { systemEnv } from "../../../server/member/system-env.ts";
 import { startMemberOn } from "../../../server/server.ts";
-import { runInProcess } from "../../tools/cli/run-program.ts";
+import { resolveConfig } from "../../../tools/cli/serve/resolve-config.ts";
 import { quorate } from "../../robustness/disaster/local-site.ts";
 import { freePorts } from "../../support/free-ports.ts";
 import { SkippingClock } from "../../support/local-cluster.ts";
 import { copyOf, startLocalMember } from "../../support/local-member.ts";
 import { tempDir } from "../../support/temp-dir.ts";
 import { waitFor } from "../../support/wait.ts";
+import { runInProcess } from "../../tools/cli/run-program.ts";
 import { createMemoryLogger } from "../transport/support/test-mux.ts";
 
 /** Periods of this length end only when a test advances the clock. */

@@ -10,7 +10,6 @@ import { Mutex } from "../../../recipes/index.ts";
 import { StoreGuard } from "../../../sdk/call/store-guard.ts";
 import { connect, StoreMismatchError } from "../../../sdk/index.ts";
 import { backupNameOf } from "../../../server/backup/location.ts";
-import { findListening, openRestoreFence, writeRestoreRecord } from "../../../server/lifecycle/bootstrap/restore-fence.ts";
 import type { InternalCommand } from "../../../server/core/replica/options.ts";
 import { systemUser } from "../../../server/core/state/auth/auth-command.ts";
 import { scrub } from "../../../server/core/state/scrub.ts";
@@ -18,7 +17,11 @@ import { readCheckedJson } from "../../../server/lib/checked-json.ts";
 import { silentLogger } from "../../../server/lib/logger.ts";
 import { systemClock } from "../../../server/lib/system/system-clock.ts";
 import { systemDisk as disk } from "../../../server/lib/system/system-disk.ts";
-import { runInProcess } from "../../tools/cli/run-program.ts";
+import {
+  findListening,
+  openRestoreFence,
+  writeRestoreRecord,
+} from "../../../server/lifecycle/bootstrap/restore-fence.ts";
 import { quorate, startLocalSite } from "../../robustness/disaster/local-site.ts";
 import { freePorts } from "../../support/free-ports.ts";
 import { LocalCluster } from "../../support/local-cluster.ts";
@@ -28,8 +31,9 @@ import { launchNode } from "../../support/process.ts";
 import { tempDir } from "../../support/temp-dir.ts";
 import { VirtualClock } from "../../support/virtual-clock.ts";
 import { waitFor } from "../../support/wait.ts";
-import { finish } from "../core/state/finish.ts";
+import { runInProcess } from "../../tools/cli/run-program.ts";
 import { startProxy } from "../../tools/proxy/support.ts";
+import { finish } from "../core/state/finish.ts";
 import { ManualClock } from "../transport/support/memory-link.ts";
 import { emptySnapshot, openState } from "./restored.ts";
 

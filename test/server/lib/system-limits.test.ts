@@ -3,8 +3,8 @@ import assert from "node:assert/strict";
 import fs from "node:fs";
 import { syncBuiltinESMExports } from "node:module";
 import { type TestContext, test } from "node:test";
-import { resolveConfig } from "../../../tools/cli/serve/resolve-config.ts";
 import { systemDisk } from "../../../server/lib/system/system-disk.ts";
+import { resolveConfig } from "../../../tools/cli/serve/resolve-config.ts";
 
 const mebibyte = 2 ** 20;
 

@@ -3,19 +3,19 @@ import assert from "node:assert/strict";
 import { readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
-import { resolveConfig } from "../../../tools/cli/serve/resolve-config.ts";
-import { formatProblems } from "../../../tools/cli/serve/setting.ts";
 import { credentialSetting } from "../../../server/core/replica/membership/records.ts";
 import { memberIdOf } from "../../../server/core/state/cluster/member-id.ts";
 import type { Logger } from "../../../server/lib/logger.ts";
 import { systemClock } from "../../../server/lib/system/system-clock.ts";
 import { sendNewMemberRequest } from "../../../server/peers/join-exchange.ts";
 import { type OpenMember, startMember } from "../../../server/server.ts";
-import { runInProcess } from "../../tools/cli/run-program.ts";
+import { resolveConfig } from "../../../tools/cli/serve/resolve-config.ts";
+import { formatProblems } from "../../../tools/cli/serve/setting.ts";
 import { type MemberSpec, memberFlags, planMembers } from "../../support/members.ts";
 import { tempDir } from "../../support/temp-dir.ts";
 import { waitFor } from "../../support/wait.ts";
 import { WriteLoad } from "../../support/write-load.ts";
+import { runInProcess } from "../../tools/cli/run-program.ts";
 
 /** A member's flags and files. Its state directory, which holds the rejoin file, survives a wipe. */
 class Host {

@@ -5,14 +5,14 @@ import { cpSync, existsSync, readdirSync, readFileSync, renameSync, rmSync, stat
 import { join } from "node:path";
 import { describe, type TestContext, test } from "node:test";
 import { connect } from "../../../sdk/index.ts";
-import { resolveConfig } from "../../../tools/cli/serve/resolve-config.ts";
 import { isSegmentName, segmentDataStart } from "../../../server/core/wal/segment.ts";
 import type { Logger } from "../../../server/lib/logger.ts";
 import { type OpenMember, startMember } from "../../../server/server.ts";
-import { runInProcess } from "../../tools/cli/run-program.ts";
+import { resolveConfig } from "../../../tools/cli/serve/resolve-config.ts";
 import { type MemberSpec, memberFlags, planMembers } from "../../support/members.ts";
 import { tempDir } from "../../support/temp-dir.ts";
 import { waitFor } from "../../support/wait.ts";
+import { runInProcess } from "../../tools/cli/run-program.ts";
 
 class Machine {
   readonly spec: MemberSpec;

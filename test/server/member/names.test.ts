@@ -1,7 +1,7 @@
 // Members that start with the same --name, in every order and at the same time.
 import assert from "node:assert/strict";
-import { publish } from "../../../server/lifecycle/bootstrap/publish.ts";
 import { silentLogger as logger } from "../../../server/lib/logger.ts";
+import { publish } from "../../../server/lifecycle/bootstrap/publish.ts";
 import type { SimMember } from "../../robustness/sim/sim-member.ts";
 import { simulate } from "../../support/simulation.ts";
 import { sleep } from "../../support/wait.ts";

@@ -4,12 +4,17 @@ import { existsSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { connect } from "../../../sdk/index.ts";
-import { resolveConfig } from "../../../tools/cli/serve/resolve-config.ts";
-import { removeSetAside, requestSetAside, resumeSetAside, setAside } from "../../../server/lifecycle/datadir/set-aside.ts";
 import { type Logger, silentLogger } from "../../../server/lib/logger.ts";
 import { createRandom } from "../../../server/lib/random.ts";
+import {
+  removeSetAside,
+  requestSetAside,
+  resumeSetAside,
+  setAside,
+} from "../../../server/lifecycle/datadir/set-aside.ts";
 import { type OpenMember, startMember } from "../../../server/server.ts";
 import { MemoryDisk } from "../../../server/testing/memory-disk.ts";
+import { resolveConfig } from "../../../tools/cli/serve/resolve-config.ts";
 import { startLocalMember } from "../../support/local-member.ts";
 import { type MemberSpec, memberFlags, planMembers } from "../../support/members.ts";
 import { tempDir } from "../../support/temp-dir.ts";

@@ -3,12 +3,12 @@ import assert from "node:assert/strict";
 import { join } from "node:path";
 import type { TestContext } from "node:test";
 import { type Client, connect } from "../../../sdk/index.ts";
-import { resolveConfig } from "../../../tools/cli/serve/resolve-config.ts";
 import { StorageError } from "../../../server/core/storage/backend.ts";
 import { silentLogger } from "../../../server/lib/logger.ts";
 import type { Env } from "../../../server/member/env.ts";
 import { systemEnv } from "../../../server/member/system-env.ts";
 import { type OpenMember, startMemberOn } from "../../../server/server.ts";
+import { resolveConfig } from "../../../tools/cli/serve/resolve-config.ts";
 import { type MemberSpec, memberFlags, planMembers } from "../../support/members.ts";
 import { tempDir } from "../../support/temp-dir.ts";
 

@@ -16,14 +16,14 @@ import { systemClock } from "../../../sdk/internal/clock.ts";
 import { readTls } from "../../../sdk/internal.ts";
 import { type CertificateRecord, caIdOf } from "../../../server/pki/client-certificates.ts";
 import { NeededCertificates } from "../../../server/pki/needed-certificates.ts";
+import { dayMs } from "../../../server/transport/tls/x509-library.ts";
 import { certificateList } from "../../../tools/diagnostics/credentials.ts";
 import type { Finding } from "../../../tools/diagnostics/finding.ts";
-import { dayMs } from "../../../server/transport/tls/x509-library.ts";
-import { runInProcess } from "../../tools/cli/run-program.ts";
 import { mustRun } from "../../support/process.ts";
 import { targets } from "../../support/server-under-test.ts";
 import { tempDir } from "../../support/temp-dir.ts";
 import { waitFor } from "../../support/wait.ts";
+import { runInProcess } from "../../tools/cli/run-program.ts";
 import { asRoot, ManagedCluster, metricOf, mustRunCli, type Node, untilPresented } from "./managed-cluster.ts";
 
 const { methods } = CertificatesDefinition;

@@ -5,13 +5,13 @@ import { syncBuiltinESMExports } from "node:module";
 import { join } from "node:path";
 import { test } from "node:test";
 import { readTls } from "../../../sdk/internal.ts";
-import { readTls as readTlsFlags } from "../../../tools/cli/client/connect.ts";
-import { FlagValues } from "../../../tools/cli/client/flag-values.ts";
-import { globalFlags } from "../../../tools/cli/client/global-flags.ts";
 import { silentLogger } from "../../../server/lib/logger.ts";
 import { peerClientTls } from "../../../server/peers/peer-tls.ts";
 import { createSelfSigned } from "../../../server/transport/tls/self-signed.ts";
 import { TlsContext } from "../../../server/transport/tls/tls-context.ts";
+import { readTls as readTlsFlags } from "../../../tools/cli/client/connect.ts";
+import { FlagValues } from "../../../tools/cli/client/flag-values.ts";
+import { globalFlags } from "../../../tools/cli/client/global-flags.ts";
 import { tempDir } from "../../support/temp-dir.ts";
 import { VirtualClock } from "../../support/virtual-clock.ts";
 

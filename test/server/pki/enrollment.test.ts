@@ -9,8 +9,6 @@ import { join } from "node:path";
 import { text } from "node:stream/consumers";
 import { test } from "node:test";
 import { createServer } from "node:tls";
-import { linkPkiDir } from "../../../tools/cli/credentials/local-credentials.ts";
-import { resolveConfig } from "../../../tools/cli/serve/resolve-config.ts";
 import { systemUser } from "../../../server/core/state/auth/auth-command.ts";
 import { enrollmentProtocol } from "../../../server/pki/enrollment-protocol.ts";
 import { formatJoinToken, generateJoinToken, parseJoinToken } from "../../../server/pki/join-token.ts";
@@ -18,8 +16,10 @@ import { caDirOf, caFileOf, caKeyFileOf, caNames, leafFileOf } from "../../../se
 import { recordTokenUse, revokeJoinToken } from "../../../server/pki/token-store.ts";
 import { createAuthority, signLeaf } from "../../../server/pki/x509.ts";
 import { dayMs, generateKeys, keyPem, spkiOf } from "../../../server/transport/tls/x509-library.ts";
-import { runInProcess } from "../../tools/cli/run-program.ts";
+import { linkPkiDir } from "../../../tools/cli/credentials/local-credentials.ts";
+import { resolveConfig } from "../../../tools/cli/serve/resolve-config.ts";
 import { waitFor } from "../../support/wait.ts";
+import { runInProcess } from "../../tools/cli/run-program.ts";
 import {
   asRoot,
   issueFlags,

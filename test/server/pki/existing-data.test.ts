@@ -3,10 +3,10 @@ import assert from "node:assert/strict";
 import { cpSync, existsSync, rmSync } from "node:fs";
 import { basename } from "node:path";
 import { test } from "node:test";
-import { readEndpoints } from "../../../tools/cli/credentials/local-credentials.ts";
 import { caDirOf, caFileOf } from "../../../server/pki/pki-paths.ts";
-import { runInProcess } from "../../tools/cli/run-program.ts";
+import { readEndpoints } from "../../../tools/cli/credentials/local-credentials.ts";
 import { waitFor } from "../../support/wait.ts";
+import { runInProcess } from "../../tools/cli/run-program.ts";
 import { asRoot, ManagedCluster, mustRunCli, type Node, untilVoter } from "./managed-cluster.ts";
 
 const http = (url: string): string => url.replace("https:", "http:");

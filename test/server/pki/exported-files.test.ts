@@ -17,9 +17,9 @@ import { caFileOf } from "../../../server/pki/pki-paths.ts";
 import { signLeaf } from "../../../server/pki/x509.ts";
 import { certificateNames } from "../../../server/transport/tls/certificate.ts";
 import { dayMs } from "../../../server/transport/tls/x509-library.ts";
-import { runInProcess } from "../../tools/cli/run-program.ts";
 import { tempDir } from "../../support/temp-dir.ts";
 import { waitFor } from "../../support/wait.ts";
+import { runInProcess } from "../../tools/cli/run-program.ts";
 import { asRoot, ManagedCluster, mustRunCli, type Node, untilPresented } from "./managed-cluster.ts";
 
 // The SDK takes a file on overlayfs for a temporary one, and the tests may run in a container themselves.

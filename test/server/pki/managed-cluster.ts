@@ -10,7 +10,6 @@ import { text } from "node:stream/consumers";
 import { mock } from "node:test";
 import { setImmediate } from "node:timers/promises";
 import { connect } from "node:tls";
-import { resolveConfig } from "../../../tools/cli/serve/resolve-config.ts";
 import type { Clock } from "../../../server/lib/clock.ts";
 import type { Logger } from "../../../server/lib/logger.ts";
 import { systemClock } from "../../../server/lib/system/system-clock.ts";
@@ -20,9 +19,10 @@ import { renewalCheckIntervalMs } from "../../../server/pki/managed-pki.ts";
 import { PkiDir } from "../../../server/pki/pki-dir.ts";
 import { caFileOf, leafFileOf } from "../../../server/pki/pki-paths.ts";
 import { type OpenMember, startMemberOn } from "../../../server/server.ts";
-import { runInProcess } from "../../tools/cli/run-program.ts";
+import { resolveConfig } from "../../../tools/cli/serve/resolve-config.ts";
 import { freePorts } from "../../support/free-ports.ts";
 import { waitFor } from "../../support/wait.ts";
+import { runInProcess } from "../../tools/cli/run-program.ts";
 
 export interface Node {
   readonly flags: readonly string[];

@@ -9,8 +9,8 @@ import { test } from "node:test";
 import { z } from "zod";
 import { clusterSource, connectService, loadConfig, startShards, watchShards } from "../../../recipes/index.ts";
 import { type Client, clientOptionsFromEnv, connect } from "../../../sdk/index.ts";
-import { runInProcess } from "../../tools/cli/run-program.ts";
 import { waitFor } from "../../support/wait.ts";
+import { runInProcess } from "../../tools/cli/run-program.ts";
 import { asRoot, ManagedCluster } from "./managed-cluster.ts";
 
 const schema = z.object({ price: z.coerce.number().default(-1) });

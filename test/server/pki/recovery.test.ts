@@ -4,8 +4,8 @@ import { existsSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { recoverySetting } from "../../../server/core/state/cluster/settings-table.ts";
-import { runInProcess } from "../../tools/cli/run-program.ts";
 import { waitFor } from "../../support/wait.ts";
+import { runInProcess } from "../../tools/cli/run-program.ts";
 import {
   asRoot,
   issueFlags,

@@ -7,8 +7,8 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { credentialSetting } from "../../../server/core/replica/membership/records.ts";
 import { caDirOf, caKeyFileOf, caNames } from "../../../server/pki/pki-paths.ts";
-import { runInProcess } from "../../tools/cli/run-program.ts";
 import { waitFor } from "../../support/wait.ts";
+import { runInProcess } from "../../tools/cli/run-program.ts";
 import { asRoot, ManagedCluster, mustRunCli, type Node, untilVoter } from "./managed-cluster.ts";
 
 const secretsOf = ({ pki }: Node): string[] =>

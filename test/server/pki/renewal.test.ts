@@ -8,10 +8,10 @@ import { connect } from "../../../sdk/index.ts";
 import { expiryMsOf } from "../../../sdk/internal/renewable-certificate.ts";
 import { caFileOf, caKeyFileOf, leafFileOf } from "../../../server/pki/pki-paths.ts";
 import { dayMs } from "../../../server/transport/tls/x509-library.ts";
-import { runInProcess } from "../../tools/cli/run-program.ts";
 import { isLongRun, iterations } from "../../support/iterations.ts";
 import { startLocalMember } from "../../support/local-member.ts";
 import { waitFor } from "../../support/wait.ts";
+import { runInProcess } from "../../tools/cli/run-program.ts";
 import {
   asRoot,
   issueFlags,

@@ -20,8 +20,8 @@ import { credentialOf, revocationPrefix, revokedFromMs } from "../../../server/p
 import { RevocationStore } from "../../../server/pki/revocation-store.ts";
 import { createAuthority, signLeaf } from "../../../server/pki/x509.ts";
 import { dayMs, generateKeys, keyPem } from "../../../server/transport/tls/x509-library.ts";
-import { runInProcess } from "../../tools/cli/run-program.ts";
 import { waitFor } from "../../support/wait.ts";
+import { runInProcess } from "../../tools/cli/run-program.ts";
 import { asRoot, ManagedCluster, mustRunCli, type Node } from "./managed-cluster.ts";
 
 interface Tls {

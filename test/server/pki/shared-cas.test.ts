@@ -6,15 +6,15 @@ import { copyFileSync, existsSync, mkdirSync, readFileSync, rmSync, writeFileSyn
 import { join } from "node:path";
 import { test } from "node:test";
 import { backupNameOf } from "../../../server/backup/location.ts";
-import { resolveConfig } from "../../../tools/cli/serve/resolve-config.ts";
-import { formatProblems } from "../../../tools/cli/serve/setting.ts";
 import { PkiDir } from "../../../server/pki/pki-dir.ts";
 import { caDirOf, caFileOf, caKeyFileOf, type caNames } from "../../../server/pki/pki-paths.ts";
 import { extendAuthority } from "../../../server/pki/x509.ts";
 import { startMember } from "../../../server/server.ts";
-import { runInProcess } from "../../tools/cli/run-program.ts";
+import { resolveConfig } from "../../../tools/cli/serve/resolve-config.ts";
+import { formatProblems } from "../../../tools/cli/serve/setting.ts";
 import { mustRun } from "../../support/process.ts";
 import { requires } from "../../support/requirements.ts";
+import { runInProcess } from "../../tools/cli/run-program.ts";
 import { asRoot, issueFlags, ManagedCluster, mustRunCli, type Node, presented, untilVoter } from "./managed-cluster.ts";
 
 async function createCas(cluster: ManagedCluster, name = "shared"): Promise<string> {

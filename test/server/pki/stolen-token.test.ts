@@ -14,8 +14,8 @@ import { formatJoinToken, parseJoinToken } from "../../../server/pki/join-token.
 import { caHashOf } from "../../../server/pki/pki-dir.ts";
 import { signLeaf } from "../../../server/pki/x509.ts";
 import { dayMs, generateKeys, keyPem } from "../../../server/transport/tls/x509-library.ts";
-import { runInProcess } from "../../tools/cli/run-program.ts";
 import { waitFor } from "../../support/wait.ts";
+import { runInProcess } from "../../tools/cli/run-program.ts";
 import { asRoot, ManagedCluster, mustRunCli, type Node } from "./managed-cluster.ts";
 import { enrollWith, requestKeys } from "./outsider.ts";
 

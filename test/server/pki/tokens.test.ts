@@ -4,9 +4,9 @@ import { test } from "node:test";
 import { formatJoinToken, generateJoinToken, listTokens, verifyJoinToken } from "../../../server/pki/join-token.ts";
 import { registerJoinToken } from "../../../server/pki/token-store.ts";
 import type { OpenMember } from "../../../server/server.ts";
-import { runInProcess } from "../../tools/cli/run-program.ts";
 import { startLocalMember } from "../../support/local-member.ts";
 import { tempDir } from "../../support/temp-dir.ts";
+import { runInProcess } from "../../tools/cli/run-program.ts";
 
 const hourMs = 3600_000;
 

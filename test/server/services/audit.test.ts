@@ -18,12 +18,12 @@ import { type AuditEvent, AuditLog } from "../../../server/services/audit/audit-
 import { requestFieldsOf } from "../../../server/services/audit/request-fields.ts";
 import { wireStatusOf } from "../../../server/services/grpc/errors.ts";
 import type { GrpcMethod } from "../../../server/transport/grpc/grpc-method.ts";
-import { runInProcess } from "../../tools/cli/run-program.ts";
 import { startLocalMember } from "../../support/local-member.ts";
 import { tempDir } from "../../support/temp-dir.ts";
 import { VirtualClock } from "../../support/virtual-clock.ts";
 import { waitFor } from "../../support/wait.ts";
 import { openWire } from "../../support/wire.ts";
+import { runInProcess } from "../../tools/cli/run-program.ts";
 import { callApi } from "../../tools/console/api-client.ts";
 import { startConsole } from "../../tools/console/console.ts";
 import { createMemoryLogger } from "../transport/support/test-mux.ts";

@@ -7,10 +7,10 @@ import { PutRequest, RangeRequest, TxnRequest } from "../../../proto/gen/etcdser
 import { rpcMethods } from "../../../sdk/admin/raw.ts";
 import { connect, op } from "../../../sdk/index.ts";
 import { StateMachine } from "../../../server/core/state/state-machine.ts";
-import { runInProcess } from "../../tools/cli/run-program.ts";
 import { startLocalMember } from "../../support/local-member.ts";
 import { tempDir } from "../../support/temp-dir.ts";
 import { sleep, waitFor } from "../../support/wait.ts";
+import { runInProcess } from "../../tools/cli/run-program.ts";
 
 const ID = 5n;
 const keys = Array.from({ length: 300 }, (_, index) => `app/${String(index).padStart(3, "0")}`);

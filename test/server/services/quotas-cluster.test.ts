@@ -4,11 +4,10 @@ import { test } from "node:test";
 import { HistoryDefinition } from "../../../proto/gen/quoratepb/history.ts";
 import { QuotaDefinition } from "../../../proto/gen/quoratepb/quota.ts";
 import { connect } from "../../../sdk/index.ts";
-import { resolveConfig } from "../../../tools/cli/serve/resolve-config.ts";
 import { systemUser } from "../../../server/core/state/auth/auth-command.ts";
 import { silentLogger } from "../../../server/lib/logger.ts";
 import { type OpenMember, startMember } from "../../../server/server.ts";
-import { runInProcess } from "../../tools/cli/run-program.ts";
+import { resolveConfig } from "../../../tools/cli/serve/resolve-config.ts";
 import { fill } from "../../support/fill.ts";
 import { iterations } from "../../support/iterations.ts";
 import { startLocalMember } from "../../support/local-member.ts";
@@ -16,6 +15,7 @@ import { type MemberSpec, memberFlags, planMembers } from "../../support/members
 import { targets } from "../../support/server-under-test.ts";
 import { tempDir } from "../../support/temp-dir.ts";
 import { waitFor } from "../../support/wait.ts";
+import { runInProcess } from "../../tools/cli/run-program.ts";
 import { startProxy } from "../../tools/proxy/support.ts";
 
 const run = (url: string, args: string) => runInProcess([`--endpoints=${url}`, ...args.split(" ")]);

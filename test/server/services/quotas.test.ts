@@ -13,9 +13,9 @@ import { ClientTable } from "../../../server/services/quota/client-table.ts";
 import { memberConfigOf } from "../../../server/testing/member-config.ts";
 import { MemoryEnv } from "../../../server/testing/memory-env.ts";
 import { TestClock } from "../../../server/testing/test-clock.ts";
-import { runInProcess } from "../../tools/cli/run-program.ts";
 import { fill } from "../../support/fill.ts";
 import { waitFor } from "../../support/wait.ts";
+import { runInProcess } from "../../tools/cli/run-program.ts";
 import { startProxy } from "../../tools/proxy/support.ts";
 
 const base64 = (text: string): string => Buffer.from(text).toString("base64");

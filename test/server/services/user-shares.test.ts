@@ -19,9 +19,9 @@ import { UserShares } from "../../../server/services/quota/user-shares.ts";
 import { memberConfigOf } from "../../../server/testing/member-config.ts";
 import { MemoryEnv } from "../../../server/testing/memory-env.ts";
 import { TestClock } from "../../../server/testing/test-clock.ts";
-import { runInProcess } from "../../tools/cli/run-program.ts";
 import { VirtualClock } from "../../support/virtual-clock.ts";
 import { waitFor } from "../../support/wait.ts";
+import { runInProcess } from "../../tools/cli/run-program.ts";
 import { field, frame, RawGrpc, repeat, responseOf } from "../limits/raw-grpc.ts";
 
 /** Below the minimum of the flag, which keeps the limits small. */

@@ -5,7 +5,7 @@ import { z } from "zod";
 import { ConfigReleases, generateEncryptionKey, loadConfig, releaseSource } from "../../../recipes/index.ts";
 import { connect } from "../../../sdk/index.ts";
 import type { ConfigDetail, ConfigList } from "../../../tools/console/shared/configs.ts";
-import { silent } from "../../recipes/experimental/releases/releases-support.ts";
+import { silent } from "../../recipes/config/releases/releases-support.ts";
 import { targets } from "../../support/server-under-test.ts";
 import { waitFor } from "../../support/wait.ts";
 import { callApi } from "./api-client.ts";

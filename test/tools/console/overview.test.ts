@@ -15,12 +15,7 @@ import {
 import { HealthRecord } from "../../../tools/console/health/record.ts";
 import type { Overview } from "../../../tools/console/shared/overview.ts";
 import type { ErrorResponse } from "../../../tools/console/shared/session.ts";
-import {
-  type ClusterReport,
-  evaluateChecks,
-  probeEndpoints,
-  reportCluster,
-} from "../../../tools/diagnostics/index.ts";
+import { type ClusterReport, evaluateChecks, probeEndpoints, reportCluster } from "../../../tools/diagnostics/index.ts";
 import { lenientLiveness } from "../../sdk/harness.ts";
 import { quorateTarget } from "../../support/server-under-test.ts";
 import { waitFor } from "../../support/wait.ts";

@@ -4,11 +4,7 @@ import { test } from "node:test";
 import { Registry } from "../../../recipes/index.ts";
 import { connect } from "../../../sdk/index.ts";
 import { startTestServer } from "../../../server/testing/index.ts";
-import type {
-  DrainResponse,
-  ServiceListUpdate,
-  ServiceUpdate,
-} from "../../../tools/console/shared/services.ts";
+import type { DrainResponse, ServiceListUpdate, ServiceUpdate } from "../../../tools/console/shared/services.ts";
 import type { ErrorResponse } from "../../../tools/console/shared/session.ts";
 import { callApi } from "./api-client.ts";
 import { startConsole } from "./console.ts";

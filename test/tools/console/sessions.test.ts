@@ -10,10 +10,10 @@ import { Authenticator } from "../../../tools/console/auth.ts";
 import { ApiError } from "../../../tools/console/http/api-error.ts";
 import { SessionStore } from "../../../tools/console/sessions.ts";
 import { ScriptedServer } from "../../sdk/scripted-server.ts";
-import { VirtualClock } from "../../support/virtual-clock.ts";
-import { waitFor } from "../../support/wait.ts";
 import { TestPki } from "../../server/transport/support/certificates.ts";
 import { startMember } from "../../server/transport/support/member.ts";
+import { VirtualClock } from "../../support/virtual-clock.ts";
+import { waitFor } from "../../support/wait.ts";
 import { callApi, textOf } from "./api-client.ts";
 import { startConsole } from "./console.ts";
 

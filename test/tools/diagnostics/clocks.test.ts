@@ -8,9 +8,9 @@ import { type TestContext, test } from "node:test";
 import { createServer as createTlsServer } from "node:tls";
 import { connect, type TlsOptions } from "../../../sdk/index.ts";
 import { systemClock } from "../../../server/lib/system/system-clock.ts";
-import { runDoctor } from "../../../tools/diagnostics/index.ts";
 import { rejectConnection } from "../../../server/transport/tls/reject-connection.ts";
 import { createSelfSigned } from "../../../server/transport/tls/self-signed.ts";
+import { runDoctor } from "../../../tools/diagnostics/index.ts";
 import { waitFor } from "../../support/wait.ts";
 
 const yearMs = 365 * 24 * 3600 * 1000;

@@ -4,9 +4,9 @@ import { PassThrough } from "node:stream";
 import { test } from "node:test";
 import { Mutex, openSession } from "../../../recipes/index.ts";
 import { connect } from "../../../sdk/index.ts";
+import { startTestServer } from "../../../server/testing/index.ts";
 import { findingsText } from "../../../tools/cli/client/diagnosis-output.ts";
 import { runClient } from "../../../tools/cli/client/run.ts";
-import { startTestServer } from "../../../server/testing/index.ts";
 import type { Finding } from "../../../tools/diagnostics/index.ts";
 import { longTimeouts, runInProcess } from "../cli/run-program.ts";
 

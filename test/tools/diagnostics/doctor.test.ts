@@ -5,12 +5,12 @@ import { test } from "node:test";
 import { createServer } from "node:tls";
 import { connect } from "../../../sdk/index.ts";
 import { startTestServer } from "../../../server/testing/index.ts";
+import { createSelfSigned } from "../../../server/transport/tls/self-signed.ts";
 import type { ClusterReport, MemberReport, StatusReport } from "../../../tools/diagnostics/cluster-report.ts";
 import type { CheckContext } from "../../../tools/diagnostics/doctor/check-context.ts";
 import { evaluateChecks } from "../../../tools/diagnostics/doctor.ts";
 import { runDoctor } from "../../../tools/diagnostics/index.ts";
 import { type MemberMetrics, readMemberMetrics } from "../../../tools/diagnostics/member-metrics.ts";
-import { createSelfSigned } from "../../../server/transport/tls/self-signed.ts";
 import { runInProcess } from "../cli/run-program.ts";
 import { eachServer, unhurried } from "./each-server.ts";
 

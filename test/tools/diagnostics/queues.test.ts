@@ -4,7 +4,7 @@ import { once } from "node:events";
 import { test } from "node:test";
 import { Queue } from "../../../recipes/index.ts";
 import { runDoctor } from "../../../tools/diagnostics/index.ts";
-import { crash } from "../../recipes/experimental/queue/queue-support.ts";
+import { crash } from "../../recipes/queue/queue-support.ts";
 import { waitFor } from "../../support/wait.ts";
 import { eachServer } from "./each-server.ts";
 

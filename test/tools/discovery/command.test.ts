@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { runInProcess } from "../cli/run-program.ts";
 import { TestPki } from "../../server/transport/support/certificates.ts";
+import { runInProcess } from "../cli/run-program.ts";
 
 test("`registry serve` rejects invalid flags before it starts", async () => {
   using pki = new TestPki();

@@ -3,15 +3,15 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Registry } from "../../../recipes/index.ts";
 import { type Client, connect } from "../../../sdk/index.ts";
-import { cleanEnvironment } from "../cli/run-program.ts";
+import { TestPki } from "../../server/transport/support/certificates.ts";
+import { startCluster } from "../../server/transport/support/member.ts";
 import { testEachStore } from "../../support/each-store.ts";
 import { freePorts } from "../../support/free-ports.ts";
 import { quorateProgram } from "../../support/paths.ts";
 import { launchNode } from "../../support/process.ts";
 import { quorateTarget } from "../../support/server-under-test.ts";
 import { waitFor } from "../../support/wait.ts";
-import { TestPki } from "../../server/transport/support/certificates.ts";
-import { startCluster } from "../../server/transport/support/member.ts";
+import { cleanEnvironment } from "../cli/run-program.ts";
 import { enableAuth, startConsul } from "./consul-support.ts";
 import { ask } from "./http-support.ts";
 

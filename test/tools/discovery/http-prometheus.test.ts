@@ -4,12 +4,12 @@ import { test } from "node:test";
 import { connect } from "../../../sdk/index.ts";
 import { startTestServer } from "../../../server/testing/index.ts";
 import { lenientLiveness } from "../../sdk/harness.ts";
+import { TestPki } from "../../server/transport/support/certificates.ts";
+import { http1 } from "../../server/transport/support/clients.ts";
 import { testEachStore } from "../../support/each-store.ts";
 import { outage } from "../../support/outage.ts";
 import { VirtualClock } from "../../support/virtual-clock.ts";
 import { waitFor } from "../../support/wait.ts";
-import { TestPki } from "../../server/transport/support/certificates.ts";
-import { http1 } from "../../server/transport/support/clients.ts";
 import { connectWithProxy, goValue, type Reply, startDiscovery } from "./http-support.ts";
 
 /** Checks the format that Prometheus requires. */

@@ -6,9 +6,9 @@ import { test } from "node:test";
 import { Server } from "@grpc/grpc-js";
 import { silentLogger } from "../../../server/lib/logger.ts";
 import { XdsListener } from "../../../tools/discovery/xds/xds-listener.ts";
+import { TestPki } from "../../server/transport/support/certificates.ts";
 import { VirtualClock } from "../../support/virtual-clock.ts";
 import { waitFor } from "../../support/wait.ts";
-import { TestPki } from "../../server/transport/support/certificates.ts";
 
 test("a renewal applies to new connections and keeps the old ones, and a drain reaches both", async (t) => {
   using pki = new TestPki();

@@ -1,8 +1,8 @@
 // The proxy cannot log in for its clients, so it must let them do it when it has to resume a watch.
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { TcpProxy } from "../../support/tcp-proxy.ts";
 import { callAuth, connectTo, logIn, openWatch, startWithUsers } from "../../server/services/auth/open-streams.ts";
+import { TcpProxy } from "../../support/tcp-proxy.ts";
 import { startProxy } from "./support.ts";
 
 test("a watch whose token is rejected after an upstream reconnect ends with UNAVAILABLE and resumes", async (t) => {

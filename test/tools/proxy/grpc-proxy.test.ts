@@ -10,20 +10,20 @@ import { bytesCodec, type Client, type ClientOptions, connect, type Watch } from
 import { type RpcMethod, rpcMethods } from "../../../sdk/internal.ts";
 import type { RunningMember } from "../../../server/server.ts";
 import { TestClock } from "../../../server/testing/test-clock.ts";
+import type { CallContext } from "../../../server/transport/call-context.ts";
 import { createNamespace } from "../../../tools/proxy/grpc/namespace.ts";
 import { NamespaceLeases } from "../../../tools/proxy/grpc/namespace-scope.ts";
 import type { Upstream } from "../../../tools/proxy/grpc/upstream.ts";
 import type { GrpcProxy } from "../../../tools/proxy/grpc-proxy.ts";
-import type { CallContext } from "../../../server/transport/call-context.ts";
-import { runInProcess } from "../cli/run-program.ts";
+import { frame, RawGrpc } from "../../server/limits/raw-grpc.ts";
+import { listOf, rangeStreamPath, watchOf, watchPath } from "../../server/limits/slow-loads.ts";
 import { startLocalMember } from "../../support/local-member.ts";
 import { targets } from "../../support/server-under-test.ts";
 import { TcpProxy } from "../../support/tcp-proxy.ts";
 import { tempDir } from "../../support/temp-dir.ts";
 import { VirtualClock } from "../../support/virtual-clock.ts";
 import { sleep, waitFor } from "../../support/wait.ts";
-import { frame, RawGrpc } from "../../server/limits/raw-grpc.ts";
-import { listOf, rangeStreamPath, watchOf, watchPath } from "../../server/limits/slow-loads.ts";
+import { runInProcess } from "../cli/run-program.ts";
 import { startProxy } from "./support.ts";
 
 async function startMemberHere(t: TestContext): Promise<RunningMember> {

@@ -2,10 +2,10 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { LeaseKeepAliveRequest, LeaseKeepAliveResponse } from "../../../proto/gen/etcdserverpb/rpc.ts";
 import { CallFailure, type StreamHandlers } from "../../../sdk/internal.ts";
+import type { CallContext } from "../../../server/transport/call-context.ts";
 import { ClientMemory } from "../../../tools/proxy/grpc/client-memory.ts";
 import type { Upstream } from "../../../tools/proxy/grpc/upstream.ts";
 import { KeepAliveService, readKeepAlive } from "../../../tools/proxy/lease/keep-alives.ts";
-import type { CallContext } from "../../../server/transport/call-context.ts";
 import { VirtualClock } from "../../support/virtual-clock.ts";
 
 const contextOf = (headers: Record<string, string>): CallContext =>

@@ -3,14 +3,14 @@ import assert from "node:assert/strict";
 import { writeFileSync } from "node:fs";
 import { type TestContext, test } from "node:test";
 import { connect } from "../../../sdk/index.ts";
-import { cleanEnvironment, runInProcess } from "../cli/run-program.ts";
+import { TestPki } from "../../server/transport/support/certificates.ts";
 import { freePorts } from "../../support/free-ports.ts";
 import { startLocalMember } from "../../support/local-member.ts";
 import { quorateProgram } from "../../support/paths.ts";
 import { launchNode } from "../../support/process.ts";
 import { tempDir } from "../../support/temp-dir.ts";
 import { waitFor } from "../../support/wait.ts";
-import { TestPki } from "../../server/transport/support/certificates.ts";
+import { cleanEnvironment, runInProcess } from "../cli/run-program.ts";
 
 async function serves(
   t: TestContext,

@@ -8,9 +8,9 @@ import { rotateAuthorities, rotationSteps } from "../../../server/pki/ca-rotatio
 import { PkiDir, writePrivateFile } from "../../../server/pki/pki-dir.ts";
 import { caDirOf, caFileOf, caNames, leafFileOf, leafNames } from "../../../server/pki/pki-paths.ts";
 import { sharedSourceOf } from "../../../server/pki/shared-cas.ts";
+import { certificateNames } from "../../../server/transport/tls/certificate.ts";
 import { ignoreCodes } from "../../diagnostics/client-errors.ts";
 import { certificateList, tokenList } from "../../diagnostics/credentials.ts";
-import { certificateNames } from "../../../server/transport/tls/certificate.ts";
 import type { Command } from "../client/command.ts";
 import { flag } from "../client/command-description.ts";
 import { badArguments, CommandError } from "../client/command-error.ts";

@@ -3,19 +3,14 @@
 import { isIP } from "node:net";
 import { discoveryDescriptions } from "../../../server/lib/metrics/metric-descriptions.ts";
 import { systemClock } from "../../../server/lib/system/system-clock.ts";
+import { hostPort } from "../../../server/transport/listen-url.ts";
 import type { CheckerSettings } from "../../discovery/checker-runner.ts";
 import type { DnsOptions } from "../../discovery/discovery-server.ts";
-import {
-  canonicalDomain,
-  defaultSkyDnsPrefix,
-  isDomainName,
-  isUdpPayloadSize,
-} from "../../discovery/dns/records.ts";
+import { canonicalDomain, defaultSkyDnsPrefix, isDomainName, isUdpPayloadSize } from "../../discovery/dns/records.ts";
 import type { RegistrationOptions } from "../../discovery/http/consul/agent.ts";
 import type { CallerOptions } from "../../discovery/http/consul/callers.ts";
 import type { HttpOptions } from "../../discovery/http/discovery-http.ts";
 import type { XdsOptions } from "../../discovery/xds/xds-server.ts";
-import { hostPort } from "../../../server/transport/listen-url.ts";
 import { allowedHostsFlag, corsFlag, readAllowedSites } from "../client/allowed-sites.ts";
 import type { Command } from "../client/command.ts";
 import { flag } from "../client/command-description.ts";

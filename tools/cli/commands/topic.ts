@@ -1,7 +1,7 @@
 // `topic skip`: moves a named reader past the messages at which it has stopped.
 
-import { skipMessages } from "../../../recipes/experimental/topic/topic-position.ts";
 import { waitForCluster } from "../../../recipes/internal/waiting.ts";
+import { skipMessages } from "../../../recipes/topic/topic-position.ts";
 import type { Command } from "../client/command.ts";
 import { flag } from "../client/command-description.ts";
 import { badArguments } from "../client/command-error.ts";

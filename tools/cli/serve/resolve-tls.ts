@@ -1,7 +1,11 @@
 // Resolves the TLS flags of the client or peer listeners. The files are validated later, when they are loaded.
 
 import type { AutoTls } from "../../../server/config.ts";
-import { checkProtocolOptions, type ProtocolOptions, type TlsConfig } from "../../../server/transport/tls/tls-context.ts";
+import {
+  checkProtocolOptions,
+  type ProtocolOptions,
+  type TlsConfig,
+} from "../../../server/transport/tls/tls-context.ts";
 import type { Problem, Setting } from "./setting.ts";
 import type { SettingsTable } from "./settings-table.ts";
 

@@ -17,12 +17,7 @@ import { parseSizeBytes, splitList, variableText } from "../../../server/lib/use
 import { hostsOfUrls } from "../../../server/pki/pki-dir.ts";
 import { caFileOf, leafFileOf } from "../../../server/pki/pki-paths.ts";
 import type { SidecarUser } from "../../../server/pki/sidecar-user.ts";
-import {
-  canonicalDomain,
-  defaultSkyDnsPrefix,
-  isDomainName,
-  isUdpPayloadSize,
-} from "../../discovery/dns/records.ts";
+import { canonicalDomain, defaultSkyDnsPrefix, isDomainName, isUdpPayloadSize } from "../../discovery/dns/records.ts";
 import type { Environment } from "../client/flag-values.ts";
 import { variablesOf } from "../client/global-flags.ts";
 import { withoutCredentials } from "../process/credentials.ts";

@@ -6,9 +6,9 @@ import { CorruptStoreError } from "../../../server/core/replica/maintenance/corr
 import { CorruptRecordError } from "../../../server/core/state/errors.ts";
 import { StorageError } from "../../../server/core/storage/backend.ts";
 import { WalError } from "../../../server/core/wal/wal-error.ts";
+import { InvariantError } from "../../../server/lib/assert.ts";
 import { DataDirLockedError } from "../../../server/lifecycle/datadir/dir-lock.ts";
 import { recoveryAdvice, StartError } from "../../../server/lifecycle/datadir/identity.ts";
-import { InvariantError } from "../../../server/lib/assert.ts";
 
 export interface StartFailure {
   readonly message: string;

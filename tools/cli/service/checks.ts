@@ -1,7 +1,7 @@
 // The --check-* flags of `service register`, `service register` and `service add-persistent`.
 
-import { createProbe } from "../../../recipes/experimental/persistent/probes.ts";
 import type { HealthCheck, PersistentCheck } from "../../../recipes/index.ts";
+import { createProbe } from "../../../recipes/registry/persistent/probes.ts";
 import { checkedChecks, needsRunOn, toPersistentCheck } from "../../../recipes/registry/records/check-options.ts";
 import { flag } from "../client/command-description.ts";
 import { badArguments } from "../client/command-error.ts";

@@ -1,10 +1,10 @@
 // Finds the items of a queue that make no progress.
 
-import { longWaitMs, readWaitingItems } from "../../../recipes/experimental/queue/backlog-monitor.ts";
-import type { QueueLayout } from "../../../recipes/experimental/queue/layout.ts";
-import { StoredLayout } from "../../../recipes/experimental/queue/stored-layout.ts";
 import { overdueAfterMs } from "../../../recipes/internal/run-monitor.ts";
 import { waitForCluster } from "../../../recipes/internal/waiting.ts";
+import { longWaitMs, readWaitingItems } from "../../../recipes/queue/backlog-monitor.ts";
+import type { QueueLayout } from "../../../recipes/queue/layout.ts";
+import { StoredLayout } from "../../../recipes/queue/stored-layout.ts";
 import { bytesCodec, type KeyValue, QuorateError } from "../../../sdk/index.ts";
 import { shellQuotePositional } from "../../../server/lib/shell-quote.ts";
 import { readAttributions } from "../attribution.ts";

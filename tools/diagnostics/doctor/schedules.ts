@@ -1,13 +1,13 @@
 // Finds the schedules that do not make progress. The store has no index of schedules, so they are found through the leases
 // of their candidates.
 
+import { overdueAfterMs } from "../../../recipes/internal/run-monitor.ts";
 import {
   decodeCandidate,
   decodeRecord,
   nextSlotOf,
   type ScheduleRecord,
-} from "../../../recipes/experimental/jobs/schedule-record.ts";
-import { overdueAfterMs } from "../../../recipes/internal/run-monitor.ts";
+} from "../../../recipes/jobs/schedule-record.ts";
 import { contenderKey, lenientText, parseHolder } from "../../../recipes/ownership/contenders.ts";
 import type { CallOptions, Client, KeyValue } from "../../../sdk/index.ts";
 import { mapConcurrently } from "../../../server/lib/map-concurrently.ts";

@@ -1,9 +1,9 @@
 // Explains a work queue: item counts, active consumers and dead letters.
 
-import { readDeadLetters } from "../../../recipes/experimental/queue/dead-letter-queue.ts";
-import { StoredLayout } from "../../../recipes/experimental/queue/stored-layout.ts";
 import { Queue } from "../../../recipes/index.ts";
 import { waitForCluster } from "../../../recipes/internal/waiting.ts";
+import { readDeadLetters } from "../../../recipes/queue/dead-letter-queue.ts";
+import { StoredLayout } from "../../../recipes/queue/stored-layout.ts";
 import { bytesCodec } from "../../../sdk/index.ts";
 import { shellQuotePositional } from "../../../server/lib/shell-quote.ts";
 import { type Finding, finding } from "../finding.ts";

@@ -1,8 +1,8 @@
 // Explains a set of shards: its members, and the shards that have no owner or no healthy task.
 
-import { type Entry, namedCount, type ShardState, shardKey } from "../../../recipes/experimental/shards/layout.ts";
 import { watchShards } from "../../../recipes/index.ts";
 import { parseHolder } from "../../../recipes/internal.ts";
+import { type Entry, namedCount, type ShardState, shardKey } from "../../../recipes/shards/layout.ts";
 import { formatLeaseId } from "../../../sdk/internal.ts";
 import { type Finding, finding } from "../finding.ts";
 import { describeHolder, type ExplainContext, type Explanation, maxListed, participantOf } from "./explanation.ts";

@@ -16,10 +16,10 @@ import type {
   UnaryRequest,
 } from "../../../../sdk/internal/transport.ts";
 import { Snapshots } from "../../../../server/backup/snapshots.ts";
-import { beginHistory } from "../../../../server/lifecycle/bootstrap/publish.ts";
 import { silentLogger as logger } from "../../../../server/lib/logger.ts";
 import { noMetrics as metrics } from "../../../../server/lib/metrics/metrics.ts";
 import type { Random } from "../../../../server/lib/random.ts";
+import { beginHistory } from "../../../../server/lifecycle/bootstrap/publish.ts";
 import { createAuthComponents } from "../../../../server/services/auth/auth-components.ts";
 import { Passwords } from "../../../../server/services/auth/passwords.ts";
 import { WaiterCleanup, WaitingCalls } from "../../../../server/services/concurrency/waiting-calls.ts";

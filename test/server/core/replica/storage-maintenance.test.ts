@@ -5,11 +5,11 @@ import { Election, Mutex, Queue } from "../../../../recipes/index.ts";
 import { type Client, connect } from "../../../../sdk/index.ts";
 import { LmdbStore } from "../../../../server/core/storage/lmdb-store.ts";
 import { systemDisk } from "../../../../server/lib/system/system-disk.ts";
-import { runInProcess } from "../../../tools/cli/run-program.ts";
 import { iterations } from "../../../support/iterations.ts";
 import { LocalCluster } from "../../../support/local-cluster.ts";
 import { waitFor } from "../../../support/wait.ts";
 import { openWire } from "../../../support/wire.ts";
+import { runInProcess } from "../../../tools/cli/run-program.ts";
 
 const mebibyte = 2 ** 20;
 const smallQuota = `--quota-backend-bytes=${4 * mebibyte}`;

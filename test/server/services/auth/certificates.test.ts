@@ -3,9 +3,9 @@ import assert from "node:assert/strict";
 import { request } from "node:https";
 import { test } from "node:test";
 import { connect } from "../../../../sdk/index.ts";
-import { runInProcess } from "../../../tools/cli/run-program.ts";
 import { startLocalMember } from "../../../support/local-member.ts";
 import { tempDir } from "../../../support/temp-dir.ts";
+import { runInProcess } from "../../../tools/cli/run-program.ts";
 import { type CertificateFiles, TestPki } from "../../transport/support/certificates.ts";
 
 interface Identity {

@@ -7,15 +7,14 @@ import { ServerError } from "nice-grpc-common";
 import { methodShapes } from "../../../../proto/gen/descriptors.ts";
 import { WatchResponse } from "../../../../proto/gen/etcdserverpb/rpc.ts";
 import { Snapshots } from "../../../../server/backup/snapshots.ts";
-import { resolveConfig } from "../../../../tools/cli/serve/resolve-config.ts";
 import { systemUser } from "../../../../server/core/state/auth/auth-command.ts";
 import { supportedFeatureVersions } from "../../../../server/core/state/feature-version.ts";
 import { MemoryStore } from "../../../../server/core/storage/memory-store.ts";
-import { toInitialMember } from "../../../../server/lifecycle/datadir/identity.ts";
 import { silentLogger } from "../../../../server/lib/logger.ts";
 import { noMetrics } from "../../../../server/lib/metrics/metrics.ts";
 import { createRandom } from "../../../../server/lib/random.ts";
 import { keepProcessAlive, systemClock } from "../../../../server/lib/system/system-clock.ts";
+import { toInitialMember } from "../../../../server/lifecycle/datadir/identity.ts";
 import { createClientHttpHandler } from "../../../../server/member/client-http-handler.ts";
 import { openMemberCore } from "../../../../server/member/core.ts";
 import { MemberMemory } from "../../../../server/member/memory.ts";
@@ -33,6 +32,7 @@ import {
   type HttpRequest,
   type HttpResponse,
 } from "../../../../server/transport/http/http-handler.ts";
+import { resolveConfig } from "../../../../tools/cli/serve/resolve-config.ts";
 import { tempDir } from "../../../support/temp-dir.ts";
 
 const connection = { peer: "127.0.0.1:1", isTls: false, clientCertificate: undefined };

@@ -5,9 +5,9 @@ import { generateKeyPairSync } from "node:crypto";
 import { readdirSync, readFileSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
-import { resolveConfig } from "../../../../tools/cli/serve/resolve-config.ts";
 import type { Logger } from "../../../../server/lib/logger.ts";
 import { startMember } from "../../../../server/server.ts";
+import { resolveConfig } from "../../../../tools/cli/serve/resolve-config.ts";
 import { WireClient } from "../../../compat/conformance/wire-client.ts";
 import { tempDir } from "../../../support/temp-dir.ts";
 

@@ -1,9 +1,10 @@
 // Starts member processes and CLI clients for transport tests.
-import { type ProcessResult, runProgram, runQuorate } from "../../../tools/cli/run-program.ts";
+
 import { freePorts } from "../../../support/free-ports.ts";
 import { quorateProgram } from "../../../support/paths.ts";
 import { programPath } from "../../../support/requirements.ts";
 import { ServerUnderTest } from "../../../support/server-under-test.ts";
+import { type ProcessResult, runProgram, runQuorate } from "../../../tools/cli/run-program.ts";
 
 /** Short election timeouts speed up startup. */
 const fastArgs = ["--heartbeat-interval", "20", "--election-timeout", "200"] as const;

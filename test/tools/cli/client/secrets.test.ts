@@ -4,8 +4,8 @@ import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { connect } from "../../../../sdk/index.ts";
-import { parseFlags } from "../../../../tools/cli/serve/parse-flags.ts";
 import { startTestServer } from "../../../../server/testing/index.ts";
+import { parseFlags } from "../../../../tools/cli/serve/parse-flags.ts";
 import { tempDir } from "../../../support/temp-dir.ts";
 import { runInProcess } from "../run-program.ts";
 

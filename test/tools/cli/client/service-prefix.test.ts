@@ -8,13 +8,13 @@ import { z } from "zod";
 import { Mutex, Registry } from "../../../../recipes/index.ts";
 import { type ClientOptions, clientOptionsFromEnv, connect, jsonCodec } from "../../../../sdk/index.ts";
 import { resolveConfig } from "../../../../tools/cli/serve/resolve-config.ts";
-import { localitiesOf, XdsClient } from "../../discovery/xds-support.ts";
 import { freePorts } from "../../../support/free-ports.ts";
 import { quorateProgram } from "../../../support/paths.ts";
 import { launchNode } from "../../../support/process.ts";
 import { quorateTarget, type Target, targets } from "../../../support/server-under-test.ts";
 import { tempDir } from "../../../support/temp-dir.ts";
 import { waitFor } from "../../../support/wait.ts";
+import { localitiesOf, XdsClient } from "../../discovery/xds-support.ts";
 import { cleanEnvironment, runInProcess } from "../run-program.ts";
 
 const denied = { code: "PERMISSION_DENIED" };

@@ -4,9 +4,9 @@ import { Readable, Writable } from "node:stream";
 import { test } from "node:test";
 import { Election, Mutex, Queue, Registry } from "../../../../recipes/everything.ts";
 import { connect } from "../../../../sdk/index.ts";
-import { runClient } from "../../../../tools/cli/client/run.ts";
 import { createSystemLogger } from "../../../../server/lib/system/system-logger.ts";
 import { startTestServer } from "../../../../server/testing/index.ts";
+import { runClient } from "../../../../tools/cli/client/run.ts";
 import { longTimeouts, runInProcess } from "../run-program.ts";
 
 /** Sets the title, clears the screen in both encodings, overwrites the line, and reverses what follows. */

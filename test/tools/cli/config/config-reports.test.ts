@@ -4,12 +4,12 @@ import { once } from "node:events";
 import { join } from "node:path";
 import { test } from "node:test";
 import { clientOptionsFromEnv, connect, op } from "../../../../sdk/index.ts";
-import { callApi } from "../../console/api-client.ts";
-import { startConsole } from "../../console/console.ts";
 import { startMisconfigured } from "../../../support/misconfigured-instance.ts";
 import { targets } from "../../../support/server-under-test.ts";
 import { tempDir } from "../../../support/temp-dir.ts";
 import { waitFor } from "../../../support/wait.ts";
+import { callApi } from "../../console/api-client.ts";
+import { startConsole } from "../../console/console.ts";
 import { runInProcess } from "../run-program.ts";
 
 const sentence = (name: string, count: number, key: string): string =>

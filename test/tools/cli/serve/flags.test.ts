@@ -5,6 +5,8 @@ import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir, totalmem } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
+import { parseDurationMs } from "../../../../server/lib/user-input.ts";
+import { defaultMemoryBudgetBytes } from "../../../../server/member/memory.ts";
 import type { Environment } from "../../../../tools/cli/client/flag-values.ts";
 import { parseConfig } from "../../../../tools/cli/serve/config-file.ts";
 import { faultOf, parseBoolean, parseInteger } from "../../../../tools/cli/serve/flag-value.ts";
@@ -18,8 +20,6 @@ import {
 import { serveHelp } from "../../../../tools/cli/serve/help.ts";
 import { type Resolved, resolveConfig, type ServeConfig } from "../../../../tools/cli/serve/resolve-config.ts";
 import { formatProblems, type Problem } from "../../../../tools/cli/serve/setting.ts";
-import { parseDurationMs } from "../../../../server/lib/user-input.ts";
-import { defaultMemoryBudgetBytes } from "../../../../server/member/memory.ts";
 import { etcdFlags, etcdGates, etcdIgnored } from "./etcd-flags.ts";
 
 const resolve = (args: readonly string[], environment: Environment = {}): Promise<Resolved> =>

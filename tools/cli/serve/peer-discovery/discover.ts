@@ -2,8 +2,8 @@
 import { existsSync } from "node:fs";
 import { join } from "node:path";
 import type { MemberConfig } from "../../../../server/config.ts";
-import { StartError } from "../../../../server/lifecycle/datadir/identity.ts";
 import type { Logger } from "../../../../server/lib/logger.ts";
+import { StartError } from "../../../../server/lifecycle/datadir/identity.ts";
 import { clusterOf } from "../initial-cluster.ts";
 import { clusterFromRegistry } from "./registry.ts";
 import type { Discovery } from "./settings.ts";

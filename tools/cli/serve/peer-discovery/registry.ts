@@ -9,8 +9,8 @@ import { type Backoff, backoffMs } from "../../../../sdk/internal/backoff.ts";
 import { sleep, systemClock } from "../../../../sdk/internal/clock.ts";
 import type { MemberConfig } from "../../../../server/config.ts";
 import { memberIdOf } from "../../../../server/core/state/cluster/member-id.ts";
-import { StartError } from "../../../../server/lifecycle/datadir/identity.ts";
 import type { Logger } from "../../../../server/lib/logger.ts";
+import { StartError } from "../../../../server/lifecycle/datadir/identity.ts";
 import type { RegistryDiscovery } from "./settings.ts";
 
 type Own = Pick<MemberConfig, "name" | "initialAdvertisePeerUrls">;

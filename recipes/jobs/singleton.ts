@@ -1,0 +1,296 @@
+// A task that runs on one instance at a time. The elected instance runs it, and the next takes over when that instance
+// stops, crashes or is partitioned.
+
+import type { CallOptions, Client, Duration, QuorateError } from "../../sdk/index.ts";
+import { onAbort } from "../../sdk/internal/abort.ts";
+import { ContextEmitter } from "../../sdk/internal/async-context.ts";
+import { backoffMs, noJitter } from "../../sdk/internal/backoff.ts";
+import { keepAliveDuring, sleep } from "../../sdk/internal/clock.ts";
+import type { Job } from "../../sdk/internal/guarded-work.ts";
+import { checkCallOptions, checkOptions, checkType } from "../../sdk/internal/options.ts";
+import { safeEmit } from "../../sdk/internal/safe-emit.ts";
+import { type Warn, warnFor } from "../../sdk/internal/warn.ts";
+import { createDeadlineSignal, toMs } from "../../sdk/internal.ts";
+import { Election, type Leadership } from "../election/election.ts";
+import { OwnershipLostError, reasonOf } from "../errors.ts";
+import { emitFailure } from "../internal/callbacks.ts";
+import { RunMonitor } from "../internal/run-monitor.ts";
+import { waitForCompletion } from "../internal/waiting.ts";
+import type { RecipeOptions } from "../options.ts";
+import { describeHolder } from "../ownership/contenders.ts";
+import { Session } from "../session/session.ts";
+import type { SessionInit } from "../session/session-source.ts";
+
+/**
+ * State of a {@link Singleton} on this instance.
+ * - `waiting`: campaigning; another instance is running the task, or the cluster is unavailable.
+ * - `running`: the task is running here.
+ * - `backoff`: the task ended here, and this instance waits before it campaigns again.
+ * - `closed`: stopped. Final.
+ *
+ * @experimental
+ */
+export type SingletonState = "waiting" | "running" | "backoff" | "closed";
+
+/**
+ * Options of {@link startSingleton}.
+ *
+ * @experimental
+ */
+export interface SingletonOptions extends RecipeOptions {
+  /** A label stored with this instance's host name and process ID, visible to other clients. */
+  readonly label?: string;
+  /**
+   * Delay before this instance campaigns again after its task has ended. Doubles with each consecutive failure, up to 1
+   * minute. Default: `"1s"`.
+   */
+  readonly restartDelay?: Duration;
+}
+
+/**
+ * The argument of the task passed to {@link startSingleton}.
+ *
+ * @experimental
+ */
+export interface SingletonContext {
+  /**
+   * Aborts when the task must stop: either leadership was lost and another instance may start, or `close()` was called.
+   * After `close()`, leadership is kept until the task returns.
+   */
+  readonly signal: AbortSignal;
+  /** Use {@link Leadership.commit} or {@link Leadership.token} for writes that only the running instance may make. */
+  readonly leadership: Leadership;
+}
+
+/** @internal What a schedule adds to the singleton that elects its instance. */
+export interface Scheduler {
+  /** How a shutdown stops it. */
+  readonly job: Job;
+  /** Further fields of the candidate's value. */
+  readonly details: object;
+}
+
+export const maxRestartDelayMs = 60_000;
+const pauseStepMs = 500;
+
+/**
+ * A task that runs on one instance at a time, returned by {@link startSingleton}.
+ *
+ * @experimental
+ */
+export class Singleton
+  extends ContextEmitter<{
+    /** Emitted on every state transition. */
+    state: [state: SingletonState, previous: SingletonState];
+    /** This instance has stopped: with the error if its fixed session was lost, and otherwise with `undefined`. Emitted once. */
+    close: [error: unknown];
+    /** The task threw or the campaign failed; it will be retried. Without a listener, this becomes a warning. */
+    failure: [error: unknown];
+    /**
+     * The task is still running 30 s after its signal aborted (`RUN_OVERDUE`). This instance does not campaign again until
+     * it returns. Repeated at growing intervals.
+     */
+    warning: [warning: QuorateError];
+  }>
+  implements AsyncDisposable
+{
+  /** The name given at creation, from which the keys in the store are derived. */
+  readonly name: string;
+  readonly #client: Client;
+  readonly #warn: Warn;
+  readonly #election: Election;
+  readonly #body: (context: SingletonContext) => unknown;
+  readonly #session: SessionInit | undefined;
+  readonly #label: string | undefined;
+  readonly #restartDelayMs: number;
+  readonly #scheduler: Scheduler | undefined;
+  readonly #closing = new AbortController();
+  readonly #running: Promise<void>;
+  #state: SingletonState = "waiting";
+
+  /** @internal Use {@link startSingleton}. */
+  constructor(
+    client: Client,
+    name: string,
+    body: (context: SingletonContext) => unknown,
+    options: SingletonOptions = {},
+    scheduler?: Scheduler,
+  ) {
+    super();
+    checkOptions(options, ["session", "label", "restartDelay"], "startSingleton");
+    checkType(body, "function", "callback");
+    this.name = name;
+    this.#client = client;
+    this.#election = new Election(client, name, { session: options.session });
+    this.#warn = warnFor(client, "QuorateJobWarning", this);
+    this.#body = body;
+    this.#session = options.session;
+    this.#label = options.label;
+    this.#restartDelayMs = toMs(options.restartDelay === undefined ? "1s" : options.restartDelay, "restartDelay");
+    this.#scheduler = scheduler;
+    const job = scheduler?.job ?? { label: `job ${name}`, stop: () => this.close().then(() => true) };
+    // Keep the process alive both on standby and while running.
+    client.work.jobs.add(job);
+    this.#running = keepAliveDuring(this.#run().finally(() => client.work.jobs.delete(job)));
+  }
+
+  /** The current state. */
+  get state(): SingletonState {
+    return this.#state;
+  }
+
+  /**
+   * Stops this instance: aborts the task's signal, waits for the task, and resigns so that another instance takes over.
+   * Idempotent.
+   *
+   * @throws {TimeoutError} `timeout` (default: no limit) elapsed before the task returned. Closing continues.
+   */
+  async close(options: CallOptions = {}): Promise<void> {
+    checkCallOptions(options, []);
+    this.#closing.abort();
+    await waitForCompletion(this.#client, `job ${this.name} to stop`, options, this.#running);
+  }
+
+  /** Calls `close()` at the end of an `await using` block. */
+  async [Symbol.asyncDispose](): Promise<void> {
+    await this.close();
+  }
+
+  async #run(): Promise<void> {
+    const { signal } = this.#closing;
+    let lostSession: unknown;
+    for (let failures = 0; !signal.aborted;) {
+      try {
+        this.#report("waiting");
+        const value = describeHolder(this.#client, this.#label, this.#scheduler?.details ?? { singleton: true });
+        const leadership = await this.#election.campaignForRecipe(value, { signal });
+        const wasAborted = await this.#lead(leadership);
+        failures = 0;
+        // A schedule that has handed over rejoins at once, because the next leader counts the candidates.
+        if (this.#scheduler !== undefined && !wasAborted) continue;
+      } catch (error) {
+        if ((signal.aborted || this.#client.isClosing) && !(error instanceof BodyFailure)) break;
+        failures += 1;
+        // A fixed session cannot be replaced, so retrying is pointless.
+        if (this.#session instanceof Session && this.#session.lost !== undefined) {
+          lostSession = this.#session.lost;
+          this.#closing.abort();
+        }
+        this.#reportFailure(error instanceof BodyFailure ? error.cause : error);
+      }
+      if (signal.aborted) break;
+      this.#report("backoff");
+      await this.#pause(
+        backoffMs({ initialMs: this.#restartDelayMs, maxMs: maxRestartDelayMs }, failures + 1, noJitter),
+      );
+    }
+    this.#report("closed");
+    safeEmit(() => this.emit("close", lostSession));
+  }
+
+  /** Sleeps in short steps, so that the backoff ends soon after the client is closed. */
+  async #pause(ms: number): Promise<void> {
+    const endMs = this.#client.clock.nowMs() + ms;
+    for (let leftMs = ms; leftMs > 0 && !this.#client.isClosing; leftMs = endMs - this.#client.clock.nowMs()) {
+      if (this.#closing.signal.aborted) return;
+      await sleep(this.#client.clock, Math.min(leftMs, pauseStepMs), this.#closing.signal);
+    }
+  }
+
+  /** Runs the task and resigns. Returns whether the task's signal had aborted when it returned. */
+  async #lead(leadership: Leadership): Promise<boolean> {
+    const deadlineSignal = createDeadlineSignal(() => {
+      if (leadership.lost !== undefined) deadlineSignal.abort(leadership.lost);
+    });
+    const onLost = (): void => deadlineSignal.abort(leadership.lost!);
+    const onClosing = (): void => deadlineSignal.abort(new Error(`job ${this.name} is closing`));
+    const listeners = [onAbort(leadership.signal, onLost), onAbort(this.#closing.signal, onClosing)];
+    const run = async (): Promise<void> => {
+      this.#report("running");
+      // A schedule monitors each of its runs instead.
+      using monitor = this.#scheduler === undefined ? this.#createMonitor() : undefined;
+      listeners.push(onAbort(deadlineSignal.signal, () => monitor?.onAborted()));
+      try {
+        await this.#body({ signal: deadlineSignal.signal, leadership });
+      } catch (error) {
+        // An error caused by the abort is not a task failure.
+        if (!isCausedByAbort(deadlineSignal.signal, error)) throw new BodyFailure(error);
+      }
+    };
+    try {
+      const guard = leadership.guard({ label: `job ${this.name}`, interrupt: deadlineSignal.abort });
+      await guard.enter(run).finally(guard.end);
+      return deadlineSignal.signal.aborted;
+    } finally {
+      for (const remove of listeners) remove();
+      // An unconfirmed resignation is retried in the background, and the key expires with the session at the latest.
+      await leadership.resign().catch(() => undefined);
+    }
+  }
+
+  #createMonitor(): RunMonitor {
+    return new RunMonitor({
+      clock: this.#client.clock,
+      kind: "singleton",
+      name: this.name,
+      subject: `job ${this.name}`,
+      timeoutMs: Number.POSITIVE_INFINITY,
+      slowMs: Number.POSITIVE_INFINITY,
+      warn: this.#warn,
+    });
+  }
+
+  #reportFailure(error: unknown): void {
+    emitFailure(this, this.#warn, `job ${this.name} failed; restarting: ${reasonOf(error)}`, error);
+  }
+
+  #report(state: SingletonState): void {
+    const previous = this.#state;
+    if (state === previous) return;
+    this.#state = state;
+    safeEmit(() => this.emit("state", state, previous));
+  }
+}
+
+/** Wraps an error thrown by the task, to distinguish it from campaign errors. */
+class BodyFailure extends Error {
+  constructor(cause: unknown) {
+    super("task failed", { cause });
+  }
+}
+
+/** Returns whether an error is only a consequence of `signal` aborting. */
+export function isCausedByAbort(signal: AbortSignal, error: unknown): boolean {
+  if (!signal.aborted) return false;
+  for (let current = error; current instanceof Error; current = current.cause) {
+    if (current === signal.reason || current.name === "AbortError" || current instanceof OwnershipLostError)
+      return true;
+  }
+  return false;
+}
+
+/**
+ * Keeps `body` running on one instance at a time. Every instance that calls this function is a standby. When `body`
+ * returns or throws, the instance resigns, waits for `restartDelay` and campaigns again.
+ *
+ * On a partitioned or paused instance, `signal` aborts before another instance can start, provided that its clock keeps
+ * running. Use `leadership` for writes that must not overlap. If `options.session` is a {@link Session}, the singleton
+ * closes when that session is lost; otherwise it opens a new one.
+ *
+ * @experimental
+ * @example
+ * import { setTimeout } from "node:timers/promises";
+ * await using cleanup = startSingleton(client, "jobs/cleanup", async ({ signal, leadership }) => {
+ *   while (!signal.aborted) {
+ *     await leadership.commit(client.txn().then(op.delete({ prefix: "trash/" })));
+ *     await setTimeout(60_000, undefined, { signal });
+ *   }
+ * });
+ * cleanup.on("state", (state) => console.log("cleanup is", state));
+ */
+export const startSingleton = (
+  client: Client,
+  name: string,
+  body: (context: SingletonContext) => unknown,
+  options: SingletonOptions = {},
+): Singleton => new Singleton(client, name, body, options);

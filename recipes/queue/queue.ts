@@ -1,0 +1,321 @@
+// A work queue with at-least-once delivery. See layout.ts for the stored format.
+
+import { inspect } from "node:util";
+import {
+  bytesCodec,
+  type CallOptions,
+  type Client,
+  type Codec,
+  type Duration,
+  type DurationString,
+  InvalidArgumentError,
+  op,
+  type RetryOptions,
+  stringCodec,
+} from "../../sdk/index.ts";
+import { backoffMs, noJitter } from "../../sdk/internal/backoff.ts";
+import { checkCallOptions, checkChoice, checkOptions, checkPositiveInteger } from "../../sdk/internal/options.ts";
+import { warnFor } from "../../sdk/internal/warn.ts";
+import { encodeValue, toMs } from "../../sdk/internal.ts";
+import { SharedWriters } from "../internal/batcher.ts";
+import { rollingDeployMs } from "../internal/rolling-deploy.ts";
+import { toRunTimeoutMs } from "../internal/run-monitor.ts";
+import { readTxn, type WaitDeadline, waitForCluster, waitForOthers } from "../internal/waiting.ts";
+import { checkedName } from "../ownership/contenders.ts";
+import { type SessionInit, sessionsOf } from "../session/session-source.ts";
+import { RetentionLeases, toRetentionMs } from "../topic/retention-leases.ts";
+import { BacklogMonitor } from "./backlog-monitor.ts";
+import { Consumer, type ConsumerOptions, type ItemSource } from "./consumer.ts";
+import type { QueueContext } from "./context.ts";
+import { DeadLetterQueue } from "./dead-letter-queue.ts";
+import { Decoder } from "./decoder.ts";
+import { Fetcher, type FetcherOptions } from "./fetcher.ts";
+import { type QueueItem, toDelayMs } from "./item.ts";
+import { defaultPriority, generateId, maxPriority } from "./layout.ts";
+import { removeItem } from "./lookup.ts";
+import { Producer } from "./producer.ts";
+import { StoredLayout } from "./stored-layout.ts";
+
+const producers = new SharedWriters<Producer>("queue-producers");
+
+/**
+ * Options of {@link Queue}.
+ *
+ * @experimental
+ */
+export interface QueueOptions<T> {
+  /** Codec for item values. Default: UTF-8 strings. */
+  readonly codec?: Codec<T>;
+  /**
+   * Redelivery of failed items. After `maxAttempts` deliveries (default: 5) an item is dead-lettered. If the last one ends
+   * in a crash that other items may have caused, the item gets up to three more. `backoff` (default: `"1s"`) grows to at
+   * most 1 hour.
+   */
+  readonly retry?: Pick<RetryOptions, "maxAttempts" | "backoff">;
+  /**
+   * How long an item that the codec rejects is redelivered, without counting attempts, before it is dead-lettered. It
+   * should outlast a rolling deploy, during which only the new workers can decode new kinds of items. Default: `"30m"`.
+   */
+  readonly decodeTimeout?: Duration | undefined;
+  /**
+   * The session that claims are attached to. When it ends, its items are redelivered. Default: the client's shared
+   * session.
+   */
+  readonly session?: SessionInit | undefined;
+  /**
+   * How long a custom ID stays in use after this queue's consumers have acknowledged its item, at least 10 s. It may be
+   * kept up to 25% longer. Default: the ID is free immediately.
+   */
+  readonly idRetention?: DurationString | undefined;
+  /**
+   * Where to store the queue's state. Set `"go"` if Go clients take items from this queue. The layout is fixed when the
+   * queue is created, and calls with another one fail with `FAILED_PRECONDITION`. Default: the layout that
+   * the queue already has, and `"prefix"` for a new queue.
+   */
+  readonly keyLayout?: "prefix" | "go" | undefined;
+}
+
+/**
+ * Options of {@link Queue.add}.
+ *
+ * @experimental
+ */
+export interface AddOptions extends CallOptions {
+  /**
+   * A custom ID of 1 to 256 bytes. The item is not added if the ID is in use: by an item in any state, including a dead
+   * letter, or within `idRetention`. Default: a generated ID.
+   */
+  readonly id?: string | undefined;
+  /** An integer from 0 to 99999; lower values are delivered first. Default: 100. */
+  readonly priority?: number;
+  /** Minimum time before delivery, measured by the producer's and consumers' clocks. Default: none. */
+  readonly delay?: Duration;
+}
+
+const maxRetryDelayMs = 3_600_000;
+/** Leaves room within the server's 1.5 MiB request limit for the operations that later move the item. */
+const maxValueBytes = 2 ** 20;
+const maxIdBytes = 256;
+const addOptionNames = ["id", "priority", "delay"];
+
+/**
+ * A distributed work queue. Each item is delivered to one consumer at a time until it is acknowledged. If a consumer
+ * crashes or is partitioned, its items are redelivered, so delivery is at least once. For exactly-once effects, write
+ * through {@link QueueItem.done} or deduplicate by {@link QueueItem.id}.
+ *
+ * Every item is replicated like any other key, so the queue suits durable jobs of a few kilobytes, at up to a few
+ * thousand per second. To broadcast messages, use {@link Topic}.
+ *
+ * @experimental
+ * @example Producer
+ * const mails = new Queue(client, "queues/mails", { codec: jsonCodec(z.object({ to: z.string() })) });
+ * await mails.add({ to: "user@example.com" }, { delay: "10m" });
+ *
+ * @example Consumer
+ * const mails = new Queue(client, "queues/mails", { codec: jsonCodec(z.object({ to: z.string() })) });
+ * await using consumer = mails.consume(async (item) => {
+ *   await fetch("https://mail.example/send", { method: "POST", body: item.value.to, signal: item.signal });
+ * }, { concurrency: 4 });
+ */
+export class Queue<T = string> {
+  /** The name given at creation, from which the keys in the store are derived. */
+  readonly name: string;
+  /** Items that reached `retry.maxAttempts` or `decodeTimeout`. They can be listed, retried or discarded. */
+  readonly deadLetters: DeadLetterQueue<T>;
+  readonly #codec: Codec<T>;
+  readonly #context: QueueContext;
+  readonly #producer: Producer;
+  readonly #producerName: string;
+  readonly #decodeTimeoutMs: number;
+  readonly #source: ItemSource<T>;
+
+  /**
+   * Sends no requests.
+   *
+   * @throws {InvalidArgumentError} `retry.maxAttempts` is not a positive integer, or `idRetention` is less than 10 s.
+   */
+  constructor(client: Client, name: string, options: QueueOptions<T> & { readonly codec: Codec<T> });
+  /** Without a codec, values are strings, so `T` must be `string`. */
+  constructor(
+    client: Client,
+    name: string,
+    ...options: string extends T ? [options?: QueueOptions<T>] : [needsCodec: never]
+  );
+  constructor(client: Client, name: string, options: QueueOptions<T> = {}) {
+    checkOptions(options, ["codec", "retry", "decodeTimeout", "session", "idRetention", "keyLayout"], "Queue");
+    checkChoice(options.keyLayout, ["prefix", "go"], "keyLayout");
+    checkOptions(options.retry, ["maxAttempts", "backoff"], "retry");
+    const { maxAttempts = 5, backoff = "1s" } = options.retry ?? {};
+    const { idRetention, decodeTimeout = rollingDeployMs } = options;
+    checkPositiveInteger(maxAttempts, "retry.maxAttempts");
+    this.name = checkedName(name);
+    this.#codec = options.codec ?? (stringCodec as Codec<unknown> as Codec<T>);
+    const firstMs = toMs(backoff, "retry.backoff");
+    const retryMs = (failures: number): number =>
+      backoffMs({ initialMs: firstMs, maxMs: maxRetryDelayMs }, failures, noJitter);
+    const sessions = sessionsOf(client, options.session);
+    const layout = new StoredLayout(client, name, options.keyLayout);
+    const idLeases =
+      idRetention === undefined ? undefined : RetentionLeases.of(client, toRetentionMs(idRetention, "idRetention"));
+    const warn = warnFor(client, "QuorateJobWarning");
+    this.#context = { name, client, sessions, layout, maxAttempts, retryMs, idLeases, warn };
+    this.#producer = new Producer(this.#context);
+    this.#producerName = `${options.keyLayout} ${name}`;
+    this.#decodeTimeoutMs = toMs(decodeTimeout, "decodeTimeout");
+    this.#source = this.#openSource(this.#context, { reportsSlowItems: true, runTimeoutMs: Infinity });
+    this.deadLetters = new DeadLetterQueue(this.#context, this.#codec);
+  }
+
+  /**
+   * Adds an item and resolves once it is stored. The item is added exactly once, even if a response is lost. Retries
+   * while the cluster is unavailable, for `timeout` (default: 30 s).
+   *
+   * @returns The given or generated ID. `isDuplicate` is `true` if nothing was added, because the ID is in use.
+   * @throws {CodecError} The codec rejected the value.
+   * @throws {InvalidArgumentError} The encoded value exceeds 1 MiB, or `id` is invalid.
+   * @throws {TimeoutError} `timeout` elapsed. `AbortError` if `signal` aborted. The item was not added unless `outcome`
+   *   is `unknown`. With an `id`, the call can be repeated safely.
+   * @throws {IndeterminateError} The session ended while the outcome was unknown.
+   */
+  async add(value: T, options: AddOptions = {}): Promise<{ readonly id: string; readonly isDuplicate: boolean }> {
+    checkCallOptions(options, addOptionNames);
+    const { id } = options;
+    const [result] = await this.addAll([value], { ...options, id: id === undefined ? undefined : () => id });
+    return result!;
+  }
+
+  /**
+   * Adds several items in order, up to 100 per transaction, and returns a result for each. If any value or ID is
+   * invalid, none is added. Throws like {@link add}; if only some items were stored, the error's `outcome` is `unknown`.
+   */
+  async addAll(
+    values: Iterable<T>,
+    options: {
+      /** Returns the custom ID of a value; see {@link AddOptions.id}. Default: generated IDs. */
+      readonly id?: ((value: T, index: number) => string) | undefined;
+    } & Omit<AddOptions, "id"> = {},
+  ): Promise<readonly { readonly id: string; readonly isDuplicate: boolean }[]> {
+    const waitOptions = checkCallOptions(options, addOptionNames);
+    const { priority = defaultPriority, delay = 0, id: idOf } = options;
+    if (!Number.isInteger(priority) || priority < 0 || priority > maxPriority) {
+      throw new InvalidArgumentError(`invalid priority: expected an integer from 0 to ${maxPriority}, got ${priority}`);
+    }
+    if (idOf !== undefined && typeof idOf !== "function") {
+      throw new InvalidArgumentError("invalid id: addAll expects a function that returns the ID of a value");
+    }
+    const delayMs = toDelayMs(delay);
+    const dueMs = delayMs === 0 ? undefined : Math.round(this.#context.client.clock.wallMs() + delayMs);
+    const items = [...values].map((value, index) => {
+      const id = idOf === undefined ? generateId(this.#context.client.random) : checkedId(idOf(value, index));
+      const record = { id, hasCustomId: idOf !== undefined, priority, failures: 0, isSuspect: false };
+      return { record, value: this.#encode(value), dueMs };
+    });
+    // A producer also checks, because it may be the only process that is left.
+    BacklogMonitor.shared(this.#context).checkIfDue();
+    return producers.use(this.#context.sessions, this.#producerName, this.#producer, (producer) =>
+      producer.add(items, waitOptions),
+    );
+  }
+
+  /**
+   * Removes an item that no live consumer holds, and frees its ID. A custom ID is found through an index.
+   * A generated ID is found by scanning the queue's keys, which takes longer with a large backlog.
+   *
+   * @returns `canceled` if the item was removed, `inFlight` if a consumer holds it, and `notFound` if it was already
+   *   acknowledged or removed, or never existed.
+   * @throws {TimeoutError} `timeout` (default: 30 s) elapsed. `AbortError` if `signal` aborted.
+   * @throws {IndeterminateError} The session ended while the outcome was unknown.
+   */
+  async cancel(id: string, options: CallOptions = {}): Promise<"canceled" | "inFlight" | "notFound"> {
+    const query = { id: checkedId(id), states: ["ready", "delayed", "claimed", "deadLetter"] } as const;
+    const result = await removeItem(this.#context, query, options, async ({ layout, record }) => layout.forget(record));
+    return result === "removed" ? "canceled" : result;
+  }
+
+  /**
+   * Takes the next item, waiting for one if the queue is empty. The caller must settle it; see {@link QueueItem}. With
+   * `timeout: 0`, only an item that is already available is returned. Closing a service waits until the item is settled.
+   *
+   * @throws {TimeoutError} `timeout` (default: none) elapsed. `AbortError` if `signal` aborted.
+   * @throws {ClosedError} The client is closed.
+   */
+  async take(options: CallOptions = {}): Promise<QueueItem<T>> {
+    BacklogMonitor.shared(this.#context).checkIfDue();
+    const item = await this.#source.take(options);
+    try {
+      item.hold();
+    } catch (error) {
+      await item.abandon();
+      throw error;
+    }
+    return item;
+  }
+
+  /**
+   * Calls `body` for each item, `concurrency` at a time, until the consumer is closed. An item is acknowledged when
+   * `body` returns and failed when it throws, unless `body` has settled it, for example with {@link QueueItem.release}.
+   */
+  consume(body: (item: QueueItem<T>) => unknown, options: ConsumerOptions = {}): Consumer<T> {
+    const settings = { reportsSlowItems: false, runTimeoutMs: toRunTimeoutMs(options.runTimeout) };
+    return new Consumer(this.#context, (context) => this.#openSource(context, settings), body, options);
+  }
+
+  /**
+   * Returns the number of items in each state.
+   *
+   * @throws {TimeoutError} `timeout` (default: 30 s) elapsed. `AbortError` if `signal` aborted.
+   */
+  async inspect(options: CallOptions = {}): Promise<{
+    /**
+     * Items ready for delivery. Includes keys of nested queues whose next name segment starts with a digit, such as
+     * `jobs/2`.
+     */
+    readonly ready: number;
+    /** Items that were added with a delay or are waiting for redelivery. */
+    readonly delayed: number;
+    /** Items that are being processed. */
+    readonly claimed: number;
+    /** Items in the dead-letter queue. */
+    readonly deadLetters: number;
+  }> {
+    const { client } = this.#context;
+    return waitForCluster(client, `queue ${this.name}`, options, async (deadline) => {
+      const layout = await this.#context.layout.get("read", deadline);
+      const counts = [layout.delayed, layout.claimed, layout.deadLetters].map((prefix) => op.count({ prefix }));
+      const { responses } = await readTxn(client, deadline, [op.count(layout.ready), ...counts]);
+      const [ready = 0, delayed = 0, claimed = 0, deadLetters = 0] = responses;
+      return { ready, delayed, claimed, deadLetters };
+    });
+  }
+
+  #openSource(context: QueueContext, settings: FetcherOptions): ItemSource<T> {
+    const fetcher = new Fetcher(context, settings);
+    const decoder = new Decoder(context, this.#codec, this.#decodeTimeoutMs);
+    const next = async (deadline: WaitDeadline): Promise<QueueItem<T>> => {
+      for (;;) {
+        const item = await decoder.decode(await fetcher.take(deadline), deadline, settings.runTimeoutMs);
+        if (item !== undefined) return item;
+      }
+    };
+    const subject = `an item in queue ${this.name}`;
+    return {
+      take: (options) => waitForOthers(context.client, subject, options, next),
+      successor: (session) => fetcher.successor(session),
+      close: () => fetcher.close(),
+    };
+  }
+
+  #encode(value: T): Uint8Array {
+    // Copy the bytes: the write may be delayed, and the caller may reuse its buffer.
+    const encoded = bytesCodec.encode(encodeValue(this.#codec, value, this.name));
+    if (encoded.byteLength <= maxValueBytes) return encoded;
+    const text = `invalid item for queue ${this.name}: expected at most ${maxValueBytes} bytes, got ${encoded.byteLength}`;
+    throw new InvalidArgumentError(`${text}; store the payload elsewhere and enqueue a reference`);
+  }
+}
+
+function checkedId(id: string): string {
+  // Lone surrogates cannot be encoded in a key.
+  if (typeof id === "string" && id !== "" && Buffer.byteLength(id) <= maxIdBytes && !/\p{Cs}/u.test(id)) return id;
+  throw new InvalidArgumentError(`invalid id: expected a string of 1 to ${maxIdBytes} bytes, got ${inspect(id)}`);
+}
