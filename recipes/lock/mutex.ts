@@ -7,7 +7,7 @@ import type { Claim } from "../ownership/acquire.ts";
 import { describeHolder, type LockContender } from "../ownership/contenders.ts";
 import { waiterSpecOf } from "../ownership/lock-kinds.ts";
 import { type Sessions, sessionsOf } from "../session/session-source.ts";
-import { contenderOf, readLockState } from "./lock-state.ts";
+import { contenderOf, readLockState } from "../ownership/lock-state.ts";
 import { Lockable } from "./lockable.ts";
 
 /** Options of {@link Mutex}, {@link ReadWriteLock} and the recipes that are built on locks. */

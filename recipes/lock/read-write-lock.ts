@@ -10,7 +10,7 @@ import { checkedName, describeHolder, type LockContender, uniquePart } from "../
 import { exclusiveQueue, otherKindsOf, type Side } from "../ownership/lock-kinds.ts";
 import type { WaiterSpec } from "../ownership/waiter-spec.ts";
 import { type Sessions, sessionsOf } from "../session/session-source.ts";
-import { readLockState } from "./lock-state.ts";
+import { readLockState } from "../ownership/lock-state.ts";
 import { Lockable } from "./lockable.ts";
 import type { LockOptions } from "./mutex.ts";
 

@@ -23,10 +23,10 @@ import { readOldest } from "../ownership/queue-entry.ts";
 import { retryInSession } from "../ownership/session-retry.ts";
 import type { Session } from "../session/session.ts";
 import { type Sessions, sessionsOf } from "../session/session-source.ts";
-import { contenderOf, readLockState } from "./lock-state.ts";
+import { contenderOf, readLockState } from "../ownership/lock-state.ts";
 import { Lockable } from "./lockable.ts";
 import type { LockOptions } from "./mutex.ts";
-import { areCompatible, decodeLimit, decodeSharedLimit, type PermitLimit, sharedLimitKey } from "./permit-limit.ts";
+import { areCompatible, decodeLimit, decodeSharedLimit, type PermitLimit, sharedLimitKey } from "../ownership/permit-limit.ts";
 
 /** Options of {@link Semaphore}. */
 export interface SemaphoreOptions extends LockOptions {

@@ -9,7 +9,7 @@ import {
 } from "../../recipes/registry/records/config-report.ts";
 import { truncateOutput } from "../../recipes/registry/records/state-record.ts";
 import { bytesCodec, type CallOptions, type Client } from "../../sdk/index.ts";
-import { mapConcurrently } from "../../server/lib/map-concurrently.ts";
+import { mapConcurrently } from "../../sdk/internal/map-concurrently.ts";
 import { shellQuotePositional } from "../../server/lib/shell-quote.ts";
 import { type Finding, finding } from "./finding.ts";
 

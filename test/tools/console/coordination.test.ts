@@ -6,12 +6,12 @@ import { Election, Mutex, Queue, ReadWriteLock, Semaphore, startShards } from ".
 import { classifyKey } from "../../../recipes/internal.ts";
 import { type Client, connect } from "../../../sdk/index.ts";
 import { startTestServer } from "../../../server/testing/index.ts";
-import { scanName, scanPrefixes } from "../../../tools/console/live/lock-scan.ts";
+import { scanName, scanPrefixes } from "../../../recipes/inspect/lock-scan.ts";
 import { LockView } from "../../../tools/console/live/lock-view.ts";
 import { scanQueues } from "../../../tools/console/live/queue-scan.ts";
 import type { ContenderInfo, Coordination, LockDetail } from "../../../tools/console/shared/coordination.ts";
 import type { LeasePage } from "../../../tools/console/shared/leases.ts";
-import { parseQueueKey } from "../../../tools/diagnostics/name-scan.ts";
+import { parseQueueKey } from "../../../recipes/inspect/name-scan.ts";
 import { lenientLiveness } from "../../sdk/harness.ts";
 import { testEachStore } from "../../support/each-store.ts";
 import { fill } from "../../support/fill.ts";

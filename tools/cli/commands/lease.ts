@@ -3,7 +3,7 @@
 import { sleep, systemClock } from "../../../sdk/internal/clock.ts";
 import { rpcMethods } from "../../../sdk/internal.ts";
 import { leaseId } from "../../../server/lib/go-text.ts";
-import { checkLeaseNamespace } from "../../diagnostics/key-leases.ts";
+import { checkLeaseNamespace } from "../../../recipes/inspect/key-leases.ts";
 import type { Command } from "../client/command.ts";
 import { flag } from "../client/command-description.ts";
 import { badArguments, CommandError, exitStatus } from "../client/command-error.ts";

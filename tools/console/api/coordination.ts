@@ -3,11 +3,11 @@ import { z } from "zod";
 import { type Client, compare, op } from "../../../sdk/index.ts";
 import { formatLeaseId } from "../../../sdk/internal.ts";
 import type { Clock } from "../../../server/lib/clock.ts";
-import { checkLeaseNamespace } from "../../diagnostics/key-leases.ts";
+import { checkLeaseNamespace } from "../../../recipes/inspect/key-leases.ts";
 import { ApiError } from "../http/api-error.ts";
 import type { Route } from "../http/routes.ts";
 import { leaseIdSchema, nonEmptyString, validate } from "../http/validate.ts";
-import type { Contender, LockState } from "../live/lock-scan.ts";
+import type { Contender, LockState } from "../../../recipes/inspect/lock-scan.ts";
 import { acquireLockView, type LockView } from "../live/lock-view.ts";
 import type { ContenderInfo, Coordination, LockDetail, LockRow } from "../shared/coordination.ts";
 

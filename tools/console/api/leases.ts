@@ -4,7 +4,7 @@ import { z } from "zod";
 import { type Client, QuorateError } from "../../../sdk/index.ts";
 import { formatLeaseId, isDenied } from "../../../sdk/internal.ts";
 import { ignoreCodes } from "../../diagnostics/client-errors.ts";
-import { checkLeaseNamespace, listKeyLeases } from "../../diagnostics/key-leases.ts";
+import { checkLeaseNamespace, listKeyLeases } from "../../../recipes/inspect/key-leases.ts";
 import { ApiError } from "../http/api-error.ts";
 import type { RequestContext, Route } from "../http/routes.ts";
 import { leaseIdSchema, validate } from "../http/validate.ts";

@@ -4,8 +4,8 @@
 import { bytesCodec, type Client } from "../../../sdk/index.ts";
 import { formatLeaseId } from "../../../sdk/internal.ts";
 import type { Clock } from "../../../server/lib/clock.ts";
-import type { VisibleLease } from "../../diagnostics/key-leases.ts";
-import { readLease } from "../../diagnostics/key-leases.ts";
+import type { VisibleLease } from "../../../recipes/inspect/key-leases.ts";
+import { readLease } from "../../../recipes/inspect/key-leases.ts";
 import type { LeasedKey, LeaseView } from "../shared/leases.ts";
 import { useOf } from "./key-use.ts";
 

@@ -4,7 +4,7 @@ import type { Client } from "../../../sdk/index.ts";
 import { isDenied } from "../../../sdk/internal.ts";
 import type { Clock } from "../../../server/lib/clock.ts";
 import { readablePrefixes } from "../rbac/readable-roots.ts";
-import { type Contender, type LockScan, type LockState, scanLeases, scanName, scanPrefixes } from "./lock-scan.ts";
+import { type Contender, type LockScan, type LockState, scanLeases, scanName, scanPrefixes } from "../../../recipes/inspect/lock-scan.ts";
 import { type QueueScan, scanQueues } from "./queue-scan.ts";
 import { ThrottledQuery } from "./throttled-query.ts";
 import { type PooledView, ViewPool } from "./view-pool.ts";

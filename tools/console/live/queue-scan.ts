@@ -5,7 +5,7 @@ import { shardKey } from "../../../recipes/internal.ts";
 import type { Client } from "../../../sdk/index.ts";
 import { isDenied } from "../../../sdk/internal.ts";
 import { ignoreCodes } from "../../diagnostics/client-errors.ts";
-import { maxNames, NameScan } from "../../diagnostics/name-scan.ts";
+import { maxNames, NameScan } from "../../../recipes/inspect/name-scan.ts";
 import { readablePrefixes } from "../rbac/readable-roots.ts";
 import type { QueueRow, ShardsRow } from "../shared/coordination.ts";
 

@@ -10,7 +10,7 @@ import {
 } from "../../../recipes/jobs/schedule-record.ts";
 import { contenderKey, lenientText, parseHolder } from "../../../recipes/ownership/contenders.ts";
 import type { CallOptions, Client, KeyValue } from "../../../sdk/index.ts";
-import { mapConcurrently } from "../../../server/lib/map-concurrently.ts";
+import { mapConcurrently } from "../../../sdk/internal/map-concurrently.ts";
 import { shellQuotePositional } from "../../../server/lib/shell-quote.ts";
 import { ignoreCodes } from "../client-errors.ts";
 import { type Finding, finding } from "../finding.ts";

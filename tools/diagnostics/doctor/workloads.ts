@@ -6,7 +6,7 @@ import type { Client } from "../../../sdk/index.ts";
 import type { ReportOptions } from "../cluster-report.ts";
 import { checkServiceConfigs } from "../config-reports.ts";
 import { type Finding, finding } from "../finding.ts";
-import { maxNames, NameScan } from "../name-scan.ts";
+import { maxNames, NameScan } from "../../../recipes/inspect/name-scan.ts";
 import { checkQueueProgress } from "./queues.ts";
 import { checkSchedules } from "./schedules.ts";
 import { checkShards } from "./shards.ts";

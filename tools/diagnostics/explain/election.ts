@@ -7,7 +7,7 @@ import {
   toLockContender,
 } from "../../../recipes/ownership/contenders.ts";
 import { finding } from "../finding.ts";
-import { readServices } from "./candidate-service.ts";
+import { readServices } from "../../../recipes/inspect/candidate-service.ts";
 import {
   type ExplainContext,
   type Explanation,

@@ -2,7 +2,7 @@
 
 import { formatLeaseId } from "../../../sdk/internal.ts";
 import { finding } from "../finding.ts";
-import { readLease } from "../key-leases.ts";
+import { readLease } from "../../../recipes/inspect/key-leases.ts";
 import { type ExplainContext, type Explanation, maxListed } from "./explanation.ts";
 import { commandFor, identify } from "./names.ts";
 

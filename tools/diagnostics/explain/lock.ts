@@ -1,7 +1,7 @@
 // Explains a mutex, read-write lock or semaphore. The key layout determines the type.
 import { ReadWriteLock, Semaphore } from "../../../recipes/index.ts";
-import { contenderOf, readLockState } from "../../../recipes/lock/lock-state.ts";
-import { decodeLimit, decodeSharedLimit, sharedLimitKey } from "../../../recipes/lock/permit-limit.ts";
+import { contenderOf, readLockState } from "../../../recipes/ownership/lock-state.ts";
+import { decodeLimit, decodeSharedLimit, sharedLimitKey } from "../../../recipes/ownership/permit-limit.ts";
 import { isContender, jobOf, type LockContender, toLockContender } from "../../../recipes/ownership/contenders.ts";
 import { isPermit, kindOf, sideOf } from "../../../recipes/ownership/lock-kinds.ts";
 import type { KeyWithLease } from "../../../recipes/ownership/waiter-spec.ts";

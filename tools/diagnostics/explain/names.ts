@@ -9,7 +9,7 @@ import { editDistance } from "../../../server/lib/edit-distance.ts";
 import { shellQuotePositional } from "../../../server/lib/shell-quote.ts";
 import { ignoreCodes } from "../client-errors.ts";
 import { type Finding, finding } from "../finding.ts";
-import { listKeyLeases } from "../key-leases.ts";
+import { listKeyLeases } from "../../../recipes/inspect/key-leases.ts";
 import { type ExplainContext, type Kind, textOf } from "./explanation.ts";
 
 export { type RegistryScope, serviceOf } from "../../../recipes/registry/records/endpoint-record.ts";

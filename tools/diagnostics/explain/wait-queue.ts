@@ -4,7 +4,7 @@ import type { KeyWithLease } from "../../../recipes/ownership/waiter-spec.ts";
 import type { Key } from "../../../sdk/index.ts";
 import { prefixEnd } from "../../../sdk/internal.ts";
 import { type Finding, finding } from "../finding.ts";
-import { listKeyLeases } from "../key-leases.ts";
+import { listKeyLeases } from "../../../recipes/inspect/key-leases.ts";
 import type { ExplainContext } from "./explanation.ts";
 
 /** Maximum number of keys scanned under a name. */

@@ -9,7 +9,7 @@ import { raceTimeout } from "../../../server/lib/sleep.ts";
 import { bindHostOf } from "../../../server/lib/system/system-dual-stack.ts";
 import { portOf } from "../../../server/transport/listen-url.ts";
 import { createHostFilter } from "./host-filter.ts";
-import { type Link, linkSockets, resetConnection } from "./link.ts";
+import { type Link, linkSockets, resetConnection } from "../../../server/lib/system/system-link.ts";
 import { type Remote, RemoteList, remoteName } from "./remote-list.ts";
 
 export interface TcpGatewayOptions {

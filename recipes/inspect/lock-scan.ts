@@ -12,15 +12,15 @@ import {
   type RecipeKey,
   shardsPrefix,
   sharedLimitKey,
-} from "../../../recipes/internal.ts";
-import { bytesCodec, type Client, type KeyValue, op } from "../../../sdk/index.ts";
-import { isDenied } from "../../../sdk/internal.ts";
-import { byteStringFrom, bytesOf, endOfPrefix } from "../../../server/lib/byte-string.ts";
-import { mapConcurrently } from "../../../server/lib/map-concurrently.ts";
-import { readServices } from "../../diagnostics/explain/candidate-service.ts";
-import { type KeyLeasePage, listKeyLeases } from "../../diagnostics/key-leases.ts";
-import { ApiError } from "../http/api-error.ts";
-import type { LockKind } from "../shared/coordination.ts";
+} from "../internal.ts";
+import { bytesCodec, type Client, type KeyValue, op } from "../../sdk/index.ts";
+import { isDenied } from "../../sdk/internal.ts";
+import { byteStringFrom, bytesOf, endOfPrefix } from "../../server/lib/byte-string.ts";
+import { mapConcurrently } from "../../sdk/internal/map-concurrently.ts";
+import { readServices } from "./candidate-service.ts";
+import { type KeyLeasePage, listKeyLeases } from "./key-leases.ts";
+import { ApiError } from "../../tools/console/http/api-error.ts";
+import type { LockKind } from "../../tools/console/shared/coordination.ts";
 
 interface LockKey extends Omit<RecipeKey, "kind"> {
   /** Locks and elections share a key layout and differ only in their values. */

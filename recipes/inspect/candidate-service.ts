@@ -1,11 +1,11 @@
 // Finds the service of an election's candidate, whose value belongs to the application. A registration on its lease
 // belongs to the same session, but may be on behalf of another service, so holders that can store a name never use this.
 
-import type { Client } from "../../../sdk/index.ts";
-import { mapConcurrently } from "../../../server/lib/map-concurrently.ts";
-import { ignoreCodes } from "../client-errors.ts";
-import { readLease } from "../key-leases.ts";
-import { identify, serviceOf } from "./names.ts";
+import type { Client } from "../../sdk/index.ts";
+import { mapConcurrently } from "../../sdk/internal/map-concurrently.ts";
+import { ignoreCodes } from "../../tools/diagnostics/client-errors.ts";
+import { readLease } from "./key-leases.ts";
+import { identify, serviceOf } from "../../tools/diagnostics/explain/names.ts";
 
 /** A lease with more keys in the registry belongs to a registrar, not to one service. */
 const maxRegistryKeys = 16;
