@@ -24,7 +24,7 @@ export const contentionUsage = `Usage: npm run bench -- contention [options]
 
 Measures contended locks and single calls with the packaged client in new processes, on three warm members. One Redis
 server with fsync and one PostgreSQL server with advisory locks take part if they are installed.
-  --baseline DIR  adds the server and packaged client of another built checkout; the targets are for commit 358cf1cc
+  --baseline DIR  adds the server and packaged client of another built checkout
   --etcd DIR      adds the rows on the etcd in DIR
   --rows A,B      default ${rows.map(({ name }) => name).join(",")}
   --runs N        default 5; the contenders take turns, and medians are shown
@@ -163,12 +163,10 @@ async function measureRow(row: Row, clients: Clients, options: Options): Promise
 
 function formatResults(results: Results, selected: readonly Row[]): string {
   const titles = Object.keys(results.servers);
-  const lines = linesOf(results, selected, titles).map(({ cells, ratio, target, isRate }) => {
-    if (Number.isNaN(ratio)) return cells;
-    const isMet = isRate ? ratio >= target : ratio <= target;
-    return [...cells, formatRatio(ratio), `${isRate ? "at least" : "at most"} ${target}`, isMet ? "yes" : "no"];
-  });
-  const columns = titles.includes("baseline") ? [...titles, "Ratio", "Target", "Met"] : titles;
+  const lines = linesOf(results, selected, titles).map(({ cells, ratio }) =>
+    Number.isNaN(ratio) ? cells : [...cells, formatRatio(ratio)],
+  );
+  const columns = titles.includes("baseline") ? [...titles, "Quorate / baseline"] : titles;
   return formatTable([{ title: "Row", align: "left" }, ...columns.map((title) => ({ title }))], lines);
 }
 

@@ -43,8 +43,8 @@ export interface Row {
   readonly through?: "follower" | "etcd";
   /** Only the first process is measured. */
   readonly isFirstOnly?: boolean;
-  /** Ratios to commit 358cf1cc: the minimum for a rate, and the maximum for a time. */
-  readonly targets: { readonly [F in Figure]?: number };
+  /** The figures that are shown. */
+  readonly figures: readonly Figure[];
 }
 
 export const rows: readonly Row[] = [
@@ -54,14 +54,14 @@ export const rows: readonly Row[] = [
     operation: "hold",
     callers: [50, 50, 50],
     names: 100,
-    targets: { perSecond: 1 },
+    figures: ["perSecond"],
   },
   {
     name: "one-name",
     title: "one lock, 3 processes of 50 callers",
     operation: "hold",
     callers: [50, 50, 50],
-    targets: { perSecond: 3, p99Ms: 0.5 },
+    figures: ["perSecond", "p99Ms"],
   },
   {
     name: "beside-busy",
@@ -69,24 +69,24 @@ export const rows: readonly Row[] = [
     operation: "hold",
     callers: [1, 50, 50],
     isFirstOnly: true,
-    targets: { p99Ms: 3 },
+    figures: ["p99Ms"],
   },
   {
     name: "handoff",
     title: "one lock, 3 processes of one caller",
     operation: "hold",
     callers: [1, 1, 1],
-    targets: { perSecond: 1 },
+    figures: ["perSecond"],
   },
-  { name: "lock", title: "lock and unlock, one at a time", operation: "lock", callers: [1], targets: { perSecond: 1 } },
-  { name: "put", title: "put, one at a time", operation: "put", callers: [1], targets: { medianMs: 1 } },
+  { name: "lock", title: "lock and unlock, one at a time", operation: "lock", callers: [1], figures: ["perSecond"] },
+  { name: "put", title: "put, one at a time", operation: "put", callers: [1], figures: ["medianMs"] },
   {
     name: "follower-get",
     title: "get through a follower",
     operation: "get",
     callers: [1],
     through: "follower",
-    targets: { medianMs: 0.85 },
+    figures: ["medianMs"],
   },
   {
     name: "etcd-gets",
@@ -95,7 +95,7 @@ export const rows: readonly Row[] = [
     callers: [50],
     names: 50,
     through: "etcd",
-    targets: { perSecond: 5 },
+    figures: ["perSecond"],
   },
   {
     name: "etcd-get",
@@ -103,24 +103,24 @@ export const rows: readonly Row[] = [
     operation: "get",
     callers: [1],
     through: "etcd",
-    targets: { medianMs: 1 },
+    figures: ["medianMs"],
   },
   {
     name: "startup",
     title: "import, connect and first lock",
     operation: "startup",
     callers: [],
-    targets: { medianMs: 0.7 },
+    figures: ["medianMs"],
   },
 ];
 
-/** Returns one line for each figure that has a target, with the medians of `servers` and the ratio to the baseline. */
+/** Returns one line for each figure of each row, with the medians of `servers` and the ratio to the baseline. */
 export function linesOf(results: Results, selected: readonly Row[], servers: readonly string[]) {
-  return selected.flatMap(({ name: row, title, targets }) =>
-    (Object.entries(targets) as [Figure, number][]).map(([figure, target]) => {
+  return selected.flatMap(({ name: row, title, figures }) =>
+    figures.map((figure) => {
       const of = (server: string): number => median(samplesOf(results, { mode: "plain", row, server }, figure));
       const cells = [`${title}: ${figureTitles[figure]}`, ...servers.map(of).map(formatShort)];
-      return { cells, ratio: of("Quorate") / of("baseline"), target, isRate: figure === "perSecond" };
+      return { cells, ratio: of("Quorate") / of("baseline") };
     }),
   );
 }

@@ -2,7 +2,6 @@
 import { median } from "../lib/statistics.ts";
 import { formatRatio, formatShort, formatTable } from "../lib/text-table.ts";
 import { type Figures, rows } from "./rows.ts";
-import { baselinePairs, type Target } from "./targets.ts";
 
 /** One run of one row. */
 export interface Sample {
@@ -12,6 +11,12 @@ export interface Sample {
 }
 
 type Figure = keyof Figures;
+
+/** The contenders that differ only in their checkout. */
+const baselinePairs = [
+  ["Quorate", "baseline"],
+  ["SDK on etcd", "baseline on etcd"],
+] as const;
 
 const figureTitles: { readonly [F in Figure]-?: string } = {
   perSecond: "Operations per second",
@@ -37,21 +42,4 @@ export function formatFigures(samples: readonly Sample[], titles: readonly strin
     });
     return lines.length === 0 ? [] : [formatTable([{ title: heading, align: "left" }, ...columns], lines)];
   });
-}
-
-export function formatTargets(samples: readonly Sample[], targets: readonly Target[]): string {
-  const lines = targets.flatMap(({ name, row, contenders: [measured, reference], ratios }) =>
-    (Object.entries(ratios) as [Figure, number][]).map(([figure, target]) => {
-      const [ours, theirs] = [medianOf(samples, row, measured, figure), medianOf(samples, row, reference, figure)];
-      const ratio = ours / theirs;
-      const isRate = figure === "perSecond";
-      const isMet = isRate ? ratio >= target : ratio <= target;
-      const figures = [formatShort(ours), formatShort(theirs), formatRatio(ratio)];
-      const bound = `${isRate ? "at least" : "at most"} ${target}`;
-      return [name, figureTitles[figure], reference, ...figures, bound, isMet ? "yes" : "no"];
-    }),
-  );
-  const labels = ["Name", "Figure", "Compared with"].map((title) => ({ title, align: "left" as const }));
-  const values = ["Measured", "Reference", "Ratio", "Target", "Met"].map((title) => ({ title }));
-  return formatTable([...labels, ...values], lines);
 }

@@ -14,11 +14,8 @@ import { listOf, numberOf, parseFlags, UsageError } from "../options.ts";
 import { Cluster, credentials, writeCertificates } from "../realistic/cluster.ts";
 import type { Recorder } from "../realistic/results.ts";
 import { type BenchTarget, etcdTarget, quorateTarget, targetFlags } from "../target.ts";
-import { formatFigures, formatTargets, type Sample } from "./report.ts";
+import { formatFigures, type Sample } from "./report.ts";
 import { type Figures, type Job, rows } from "./rows.ts";
-import { targets } from "./targets.ts";
-
-const targetNames = [...new Set(targets.map(({ name }) => name))];
 
 export const sdkUsage = `Usage: npm run bench -- sdk [options]
 
@@ -26,13 +23,13 @@ Measures operations per second from one Node.js process. Redis takes part with o
   --etcd DIR      adds the etcd in DIR, through our SDK and through the etcd3 package
   --baseline DIR  adds the server and SDK of another built checkout
   --rows A,B      default ${rows.map(({ name }) => name).join(",")}
-  --targets A,B   instead of rows, measures only what these targets need, and compares them; needs --baseline
-                  all, or some of ${targetNames.join(",")}
+  --callbacks     locks use runExclusive with an empty callback, instead of acquire and release
+  --traced        our SDK runs with OpenTelemetry's gRPC instrumentation, without an exporter or a context manager
   --members N     default 1
   --secure        with TLS, as a user that is not root
   --runs N        default 5; the contenders take turns, and medians are shown
   --seconds N     the duration of each warm-up and of each measurement; default 1.5
-  --warm-up N     the seconds of load before the first row; default 8, or 4 with --targets
+  --warm-up N     the seconds of load before the first row; default 8
   --help
 `;
 
@@ -43,7 +40,6 @@ export interface Server extends AsyncDisposable {
 
 interface Contender extends Pick<Job, "library" | "checkout"> {
   readonly title: string;
-  readonly isTraced?: boolean;
   start(): Promise<Server>;
 }
 
@@ -58,13 +54,8 @@ export async function runSdk(args: readonly string[], record?: Recorder): Promis
   const workDir = mkdtempSync(join(tmpdir(), "quorate-bench-sdk-"));
   try {
     await writeCertificates(workDir);
-    const contenders = contendersOf(options, workDir).filter((contender) => rowsOf(contender, options).length > 0);
+    const contenders = contendersOf(options, workDir);
     const titles = contenders.map(({ title }) => title);
-    const incomplete = options.targets?.find((target) => !target.contenders.every((title) => titles.includes(title)));
-    if (incomplete !== undefined) {
-      const flag = options.baseline === undefined ? "--baseline" : "--etcd";
-      throw new UsageError(`the target ${incomplete.name} needs ${flag}`);
-    }
     const samples: Sample[] = [];
     const caFile = options.isSecure ? join(workDir, "ca.pem") : undefined;
     const program = fileURLToPath(new URL("./client.js", import.meta.url));
@@ -72,7 +63,7 @@ export async function runSdk(args: readonly string[], record?: Recorder): Promis
       for (const contender of inOrderOfRun(contenders, run)) {
         process.stderr.write(`run ${run} of ${options.runs}: ${contender.title}\n`);
         await using server = await contender.start();
-        const { library, checkout, isTraced = false } = contender;
+        const { library, checkout } = contender;
         const { seconds, warmUpSeconds } = options;
         const job: Job = {
           library,
@@ -80,9 +71,9 @@ export async function runSdk(args: readonly string[], record?: Recorder): Promis
           endpoints: server.endpoints,
           caFile,
           credentials,
-          rows: rowsOf(contender, options),
-          usesCallbacks: options.targets !== undefined,
-          isTraced,
+          rows: options.rows,
+          usesCallbacks: options.usesCallbacks,
+          isTraced: options.isTraced && library === "sdk",
           seconds,
           warmUpSeconds,
         };
@@ -95,18 +86,12 @@ export async function runSdk(args: readonly string[], record?: Recorder): Promis
         }
       }
     }
-    const tables =
-      options.targets === undefined ? formatFigures(samples, titles) : [formatTargets(samples, options.targets)];
+    const tables = formatFigures(samples, titles);
     process.stdout.write(`${[describeMachine(workDir), ...tables].join("\n\n")}\n`);
     return 0;
   } finally {
     rmSync(workDir, { recursive: true, force: true });
   }
-}
-
-function rowsOf({ title, isTraced }: Contender, options: Options): readonly string[] {
-  if (options.targets === undefined) return isTraced ? [] : options.rows;
-  return options.targets.filter(({ contenders }) => contenders.includes(title)).map(({ row }) => row);
 }
 
 function contendersOf(options: Options, workDir: string): Contender[] {
@@ -117,7 +102,6 @@ function contendersOf(options: Options, workDir: string): Contender[] {
     const start = on(quorateTarget("baseline", join(options.baseline, "dist/bin/quorate.js")));
     contenders.push({ title: "baseline", library: "sdk", checkout: resolve(options.baseline), start });
   }
-  contenders.push(...contenders.map((each) => ({ ...each, title: `${each.title}, traced`, isTraced: true })));
   if (options.etcd !== undefined) {
     const start = on(etcdTarget(options.etcd));
     contenders.push({ title: "SDK on etcd", library: "sdk", checkout, start });
@@ -181,19 +165,13 @@ export async function startRedis(isSecure: boolean, workDir: string): Promise<Se
   return { child, endpoints: [`redis://127.0.0.1:${port}`], [Symbol.asyncDispose]: () => child[Symbol.asyncDispose]() };
 }
 
-function targetsNamed(list: string) {
-  const selected = list === "all" ? targetNames : listOf(list);
-  const unknown = selected.find((name) => !targetNames.includes(name));
-  if (unknown !== undefined) throw new UsageError(`unknown target ${unknown}`);
-  return targets.filter(({ name }) => selected.includes(name));
-}
-
 function parseSdkOptions(args: readonly string[]) {
   const [text, flag] = [{ type: "string" }, { type: "boolean" }] as const;
   const values = parseFlags(args, {
     ...targetFlags,
     rows: text,
-    targets: text,
+    callbacks: flag,
+    traced: flag,
     members: text,
     seconds: text,
     "warm-up": text,
@@ -203,17 +181,16 @@ function parseSdkOptions(args: readonly string[]) {
   const selected = values.rows === undefined ? names : listOf(values.rows);
   const unknown = selected.find((name) => !names.includes(name));
   if (unknown !== undefined) throw new UsageError(`unknown row ${unknown}`);
-  if (values.rows !== undefined && values.targets !== undefined)
-    throw new UsageError("pass either --rows or --targets");
   return {
     etcd: values.etcd,
     baseline: values.baseline,
     rows: selected,
-    targets: values.targets === undefined ? undefined : targetsNamed(values.targets),
+    usesCallbacks: values.callbacks ?? false,
+    isTraced: values.traced ?? false,
     members: numberOf("members", values.members ?? "1", 1),
     runs: numberOf("runs", values.runs ?? "5", 1),
     seconds: numberOf("seconds", values.seconds ?? "1.5", 0.1),
-    warmUpSeconds: numberOf("warm-up", values["warm-up"] ?? (values.targets === undefined ? "8" : "4"), 0),
+    warmUpSeconds: numberOf("warm-up", values["warm-up"] ?? "8", 0),
     isSecure: values.secure ?? false,
     help: values.help ?? false,
   };
