@@ -2,7 +2,7 @@
 // and so is compiling one script that contains them all. The program is therefore split into chunks at each `import()`.
 // The chunks are CommonJS, which program-main.cjs can load from a code cache.
 import { chmodSync, cpSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
-import { basename, dirname, join, relative, sep } from "node:path";
+import { dirname, join, relative, sep } from "node:path";
 import { fileURLToPath } from "node:url";
 
 const root = join(dirname(fileURLToPath(import.meta.url)), "..");
@@ -24,37 +24,44 @@ const bundled = [
 ];
 
 const isOwn = (path) => path.startsWith(join(root, "dist", sep));
+const pathFrom = (dir, path) => relative(dir, path).replaceAll(sep, "/");
+
+const lazyStringWidth = "\0string-width";
 
 const programPlugin = (isExternal) => ({
-  name: "programPlugin",
-  setup(build) {
-    build.onResolve({ filter: /^[^./]/ }, ({ path, importer }) =>
-      isExternal(path, importer) ? { path, external: true } : undefined,
-    );
-    // grpc-js loads it only for channelz and ORCA, which the program does not use. It is as large as grpc-js itself.
-    build.onResolve({ filter: /^@grpc\/proto-loader$/ }, ({ path }) => ({ path, external: true }));
-    // yargs imports it at once, but needs it only for help. Its Unicode patterns take longer to compile than all of yargs.
-    // All importers get our version, because yargs would add three copies of older ones.
-    build.onResolve({ filter: /^string-width$/ }, ({ path, kind }) =>
-      kind === "import-statement" ? { path, namespace: "lazy" } : undefined,
-    );
-    build.onLoad({ filter: /./, namespace: "lazy" }, ({ path }) => ({
-      contents: `export default (...args) => require("${path}").default(...args);`,
-      resolveDir: root,
-    }));
-    // Worker scripts and assets are found relative to the module's original location.
-    build.onLoad({ filter: /\.js$/ }, ({ path }) => {
-      if (!isOwn(path)) return undefined;
-      const original = JSON.stringify(relative(target, path).replaceAll(sep, "/"));
-      const url = `new URL(${original}, import.meta.url).href`;
-      return { contents: readFileSync(path, "utf8").replaceAll("import.meta.url", url) };
-    });
+  name: "program",
+  resolveId: {
+    filter: { id: /^[^./\0]/ },
+    handler(name, importer, { kind }) {
+      if (importer === undefined) return null;
+      // grpc-js loads it only for channelz and ORCA, which the program does not use. It is as large as grpc-js itself.
+      if (name === "@grpc/proto-loader" || isExternal(name, importer)) return { id: name, external: true };
+      if (name !== "string-width") return null;
+      // yargs imports it at once, but needs it only for help. Its Unicode patterns take longer to compile than all of yargs.
+      // All importers get our version, because yargs would add three copies of older ones.
+      return kind === "import-statement" ? lazyStringWidth : this.resolve(name, join(root, "package.json"));
+    },
+  },
+  load: {
+    filter: { id: /^\0string-width$/ },
+    handler: () => 'export default (...args) => require("string-width").default(...args);',
+  },
+  // Worker scripts and assets are found relative to the module's original location.
+  transform: {
+    filter: { code: "import.meta.url" },
+    handler(code, path) {
+      if (!isOwn(path)) return null;
+      return code.replaceAll(
+        "import.meta.url",
+        `new URL(${JSON.stringify(pathFrom(target, path))}, import.meta.url).href`,
+      );
+    },
   },
 });
 
 /** Returns the licenses and notices of each package that contains one of `files`. */
 export function licenseNotice(files) {
-  const homes = new Set(files.flatMap((file) => /^(?!lazy:).*node_modules\/(@[^/]+\/)?[^/]+/.exec(file)?.[0] ?? []));
+  const homes = new Set(files.flatMap((file) => /^.*node_modules\/(@[^/]+\/)?[^/]+/.exec(file)?.[0] ?? []));
   const notices = [...homes].sort().map((home) => {
     const { name, version, license, author } = JSON.parse(readFileSync(join(root, home, "package.json"), "utf8"));
     const terms = readdirSync(join(root, home))
@@ -67,58 +74,6 @@ export function licenseNotice(files) {
   return notices.join("\n");
 }
 
-const chunkImport = /^import \{([^}]*)\} from "\.\/([^"]+)";$/gm;
-const bareChunkImport = /^import "\.\/([^"]+)";\n/gm;
-const exportList = /^export \{([^}]*)\};$/m;
-
-/** Whether a variable that a chunk exports can change after the chunk has loaded, as some in the AWS SDK do. */
-async function hasMutableExport(source) {
-  const { transform } = await import("esbuild");
-  const exported = new Set(exportList.exec(source)?.[1].match(/(?<=^ +)[\w$]+/gm));
-  const variables = source.match(/(?<=^var )[\w$]+(, [\w$]+)*/gm)?.flatMap((names) => names.split(", ")) ?? [];
-  const constants = [...new Set(variables)].filter((one) => exported.has(one)).map((one) => `const ${one} = 0;\n`);
-  if (constants.length === 0) return false;
-  // With the variables declared as constants, esbuild warns about every assignment. Those that start a top-level
-  // statement, or define an enum, run while the chunk loads.
-  const { warnings } = await transform(
-    constants.join("") + source.replace(exportList, "").replace(/^var (?=[\w$])/gm, ""),
-  );
-  const isLate = ({ column, lineText }) => column > 0 && !/^\}\)\([\w$]+ \|\| \(/.test(lineText);
-  return warnings.some(({ id, location }) => id === "assign-to-constant" && isLate(location));
-}
-
-/**
- * Converts a chunk, because esbuild splits only ES modules. Its own conversion puts two getters into every use of another
- * chunk's export, which a member would pay for in each request. So exports are copied, unless they can change.
- * @param mutable The names of the chunks whose exports can change.
- */
-async function toCommonjs(name, source, mutable) {
-  const { transform } = await import("esbuild");
-  const copyImports = (line, names, from) =>
-    mutable.has(from) ? line : `const {${names.replaceAll(" as ", ": ")}} = require("./${from}");`;
-  // A chunk may export what it imports.
-  const needsGetters = mutable.has(name) || [...source.matchAll(chunkImport)].some(([, , from]) => mutable.has(from));
-  const copyExports = (line, names) =>
-    needsGetters ? line : `module.exports = { __esModule: true,${names.replace(/(\S+) as ([\w$]+)/g, "$2: $1")}};`;
-  const linked = source
-    .replace(/^#!.*/, "")
-    .replace(chunkImport, copyImports)
-    .replace(exportList, copyExports)
-    // The chunk of an imported CommonJS package must have its named exports too.
-    .replace(/^export default (require_[\w$]+\(\));$/m, "module.exports = $1;");
-  const url = 'const bundleUrl = require("node:url").pathToFileURL(__filename).href;';
-  const { code } = await transform(linked, {
-    format: "cjs",
-    platform: "node",
-    target: "node22",
-    supported: { "dynamic-import": false },
-    banner: `"use strict"; ${source.includes("bundleUrl") ? url : ""}`,
-  });
-  // esbuild leaves non-ASCII characters in comments and patterns. With any of them, V8 stores the source in two bytes each.
-  const toEscape = (character) => `\\u${character.charCodeAt(0).toString(16).padStart(4, "0")}`;
-  return code.replace(/[\u0080-\uffff]/g, toEscape);
-}
-
 /**
  * Bundles a module as CommonJS scripts that behave as if they were in dist/bin.
  * @param isExternal Whether the scripts require a package at run time, given its name and the importing file.
@@ -126,36 +81,34 @@ async function toCommonjs(name, source, mutable) {
  * @returns The scripts by file name, and the files that they contain, relative to the repository.
  */
 export async function bundle(entry, isExternal, { splitting = false } = {}) {
-  const { build } = await import("esbuild");
-  const { metafile, outputFiles, warnings } = await build({
-    absWorkingDir: root,
-    entryPoints: [`./${entry}`],
-    outdir: root,
-    write: false,
-    bundle: true,
-    splitting,
-    format: "esm",
+  const { build } = await import("rolldown");
+  const { output } = await build({
+    cwd: root,
+    input: join(root, entry),
     platform: "node",
-    target: "node22",
-    define: { "import.meta.url": "bundleUrl" },
-    metafile: true,
-    logLevel: "warning",
+    // yargs resolves a module only for the `extends` of its configuration files, which the program does not use.
+    transform: { target: "node22", define: { "import.meta.resolve": "undefined" } },
+    tsconfig: false,
     plugins: [programPlugin(isExternal)],
+    onLog: (level, log, print) => print(level === "warn" ? "error" : level, log),
+    write: false,
+    output: {
+      format: "cjs",
+      strict: true,
+      codeSplitting: splitting,
+      dynamicImportInCjs: false,
+      // With one character outside ASCII, even in a comment, V8 stores each character of the source in two bytes.
+      charset: "ascii",
+      comments: false,
+    },
   });
-  if (warnings.length > 0) throw new Error(`failed to bundle ${entry}: esbuild reported warnings`);
-  const inputsOf = (name) => Object.keys(metafile.outputs[name].inputs);
-  // esbuild imports all that an index module re-exports, for its side effects. Our modules have none (package.json).
-  const dropIfOwn = (line, name) => (inputsOf(name).every((file) => isOwn(join(root, file))) ? "" : line);
-  const mutable = new Set();
-  for (const { path, text } of outputFiles) if (await hasMutableExport(text)) mutable.add(basename(path));
-  const scripts = outputFiles.map(async ({ path, text }) => {
-    const name = basename(path);
-    const script = await toCommonjs(name, text.replace(bareChunkImport, dropIfOwn), mutable);
-    // A chunk's name does not say what is in it.
-    const contents = inputsOf(name).map((file) => `// Contains ${file}\n`);
-    return [name, script + contents.join("")];
-  });
-  return { scripts: Object.fromEntries(await Promise.all(scripts)), files: Object.keys(metafile.inputs) };
+  const filesOf = ({ moduleIds }) => moduleIds.filter((id) => !id.startsWith("\0")).map((id) => pathFrom(root, id));
+  // A chunk's name does not say what is in it.
+  const scriptOf = (chunk) => [chunk.code, ...filesOf(chunk).map((file) => `// Contains ${file}`), ""].join("\n");
+  return {
+    scripts: Object.fromEntries(output.map((chunk) => [chunk.fileName, scriptOf(chunk)])),
+    files: output.flatMap(filesOf),
+  };
 }
 
 /**

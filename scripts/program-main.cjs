@@ -111,7 +111,7 @@ function compile(name) {
   const [offset, sizeBytes, lineOffset] = index[name];
   // A member starts rarely, and should depend on no files but its own.
   if (name.startsWith("serve-")) cacheDir = undefined;
-  const source = `(function (module, require, __filename) {${readText(headerBytes + indexBytes + offset, sizeBytes)}\n})`;
+  const source = `(function (module, exports, require, __filename) {${readText(headerBytes + indexBytes + offset, sizeBytes)}\n})`;
   if (cacheDir === undefined) return new Script(source, { filename, lineOffset });
   // Cached code includes the position that stack traces show.
   const sourceChecksum = crc32(source, lineOffset);
@@ -126,7 +126,7 @@ function requireFromChunk(name) {
   if (!name.startsWith("./")) return require(name);
   if (!chunks.has(name)) {
     const chunk = { exports: {} };
-    compile(name.slice("./".length)).runInThisContext()(chunk, requireFromChunk, filename);
+    compile(name.slice("./".length)).runInThisContext()(chunk, chunk.exports, requireFromChunk, filename);
     chunks.set(name, chunk.exports);
   }
   return chunks.get(name);

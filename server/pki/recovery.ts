@@ -34,7 +34,7 @@ export function recoveryKeyIdOf(sealed: string | undefined, dir: PkiDir): string
 
 /** Encrypts the CAs of `dir` to a new key, which has the form `qrk1.<ID>.<secret>`. */
 export async function sealCas(dir: PkiDir): Promise<{ readonly key: string; readonly sealed: string }> {
-  const { CompactEncrypt } = await import("jose");
+  const { CompactEncrypt } = await import("jose/jwe/compact/encrypt");
   const [id, secret] = [randomBytes(4).toString("hex"), randomBytes(32)];
   const jwe = await new CompactEncrypt(Buffer.from(JSON.stringify(dir.readCaFiles())))
     .setProtectedHeader({ alg: "dir", enc: "A256GCM" })
@@ -53,7 +53,7 @@ export async function openCas(sealed: string | undefined, key: string): Promise<
     throw new Error("the snapshot does not contain them; restore it without a recovery key, and copy the CAs by hand");
   }
   if (parsed.id !== id) throw new Error(`the snapshot needs the recovery key qrk1.${parsed.id}, not qrk1.${id}`);
-  const { compactDecrypt } = await import("jose");
+  const { compactDecrypt } = await import("jose/jwe/compact/decrypt");
   const algorithms = { keyManagementAlgorithms: ["dir"], contentEncryptionAlgorithms: ["A256GCM"] };
   const { plaintext } = await compactDecrypt(parsed.jwe, Buffer.from(secret, "hex"), algorithms).catch((cause) => {
     throw new Error("the recovery key is mistyped, or the snapshot was altered", { cause });

@@ -1,4 +1,3 @@
-#!/usr/bin/env node
 // Entry point of the program. The installed program is a bundle of it (scripts/build-program.mjs).
 import { dispatch } from "./dispatch.ts";
 
