@@ -26,7 +26,7 @@ import { prometheusRoutes } from "./prometheus-targets.ts";
 import { type HttpRequest, parseTarget, readJson } from "./request.ts";
 import { ConnectionAbortError, HttpError, type HttpResponse, text } from "./response.ts";
 import { ResponseCache } from "./response-cache.ts";
-import { findRoute, type Route } from "./route.ts";
+import { Routes } from "./route.ts";
 import { type MetricsPage, pageRoutes } from "./status-endpoints.ts";
 
 export interface HttpOptions {
@@ -71,7 +71,7 @@ const maxSilenceMs = 900_000;
 export class DiscoveryHttp {
   readonly #server: Server;
   readonly #view: RegistryView;
-  readonly #routes: readonly Route[];
+  readonly #routes: Routes;
   readonly #consul: ConsulApi;
   readonly #metrics: MetricsPage;
   readonly #clock: Clock;
@@ -103,11 +103,11 @@ export class DiscoveryHttp {
     });
     const url = (): string => `${tls === undefined ? "http" : "https"}://localhost:${this.port}`;
     const { isSuperseded = () => false, isLastResort = () => true } = options;
-    this.#routes = [
+    this.#routes = new Routes([
       ...this.#consul.routes,
       ...prometheusRoutes(view, recent),
       ...pageRoutes({ view, isSuperseded, isLastResort, recent, metrics, url }),
-    ];
+    ]);
     const settings = {
       IncomingMessage: this.#pipelining.IncomingMessage,
       maxHeaderSize: maxHeaderBytes,
@@ -164,7 +164,7 @@ export class DiscoveryHttp {
     try {
       this.#admit(request, response);
       const { path, query } = parseTarget(request.url ?? "");
-      const { route, name } = findRoute(this.#routes, request.method ?? "", path);
+      const { route, name } = this.#routes.find(request.method ?? "", path);
       endpoint = route.path;
       result = await route.handle(toHttpRequest(request, query, signal), name);
     } catch (error) {
