@@ -91,7 +91,7 @@ export interface RefusalTracker {
 
 /**
  * HAProxy refuses a stream when its server disconnects, also after the server has processed the request; see
- * findings/haproxy-refuses-stream-after-forwarding.sh.
+ * test/compat/upstream/haproxy-refuses-stream-after-forwarding.sh.
  */
 export function trackRefusals(session: ClientHttp2Session): RefusalTracker {
   let lastStreamId = Number.POSITIVE_INFINITY;

@@ -41,7 +41,7 @@ export class Revocations {
    *
    * `getPeerCertificate(true)` links certificates by name, so a namesake can hide the CA that verified the handshake. Its
    * chain is therefore used only as far as it is valid. `getPeerX509Certificate` has all that the peer sent, but is the last
-   * resort, because it leaks them on Node.js 22 (findings/node-tls-peer-x509-leaks-chain.sh).
+   * resort, because it leaks them on Node.js 22 (test/compat/upstream/node-tls-peer-x509-leaks-chain.sh).
    */
   chainOf(socket: TLSSocket, leaf: X509Certificate): X509Certificate[] {
     const chain = [leaf];

@@ -72,7 +72,7 @@ function awaitFirstBytes(socket: Socket, options: TlsAcceptorOptions, start: () 
 }
 
 /**
- * `tls.Server` ignores `allowPartialTrustChain` and accepts no prepared context (findings/node-tls-server-partial-chain.sh),
+ * `tls.Server` ignores `allowPartialTrustChain` and accepts no prepared context (test/compat/upstream/node-tls-server-partial-chain.sh),
  * so the flag is set on the server's internal secure context.
  */
 function applyPartialTrustChain(

@@ -264,7 +264,7 @@ function limitBody(maxSize: number): MiddlewareHandler<Env> {
   });
   return (c, next) => {
     // Without Content-Length, `bodyLimit` copies the request with the global Request constructor, which rejects the
-    // Node adapter's request class (findings/hono-body-limit-chunked.sh). Give it a native request.
+    // Node adapter's request class (test/compat/upstream/hono-body-limit-chunked.sh). Give it a native request.
     const { url, method, headers, body } = c.req.raw;
     if (body !== null) c.req.raw = new Request(url, { method, headers, body, duplex: "half" });
     return limit(c, next);

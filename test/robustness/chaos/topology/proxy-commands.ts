@@ -179,6 +179,7 @@ export function namespaceProxy(context: ProxyContext): Command {
   return [
     ...program,
     ...["grpc-proxy", "start", ...endpointFlags(context), `--data-dir=${directory}/proxy`],
+    // Before 3.7, etcd's proxy dials its advertised URL at startup, and exits if that is not its listen address.
     ...[`--namespace=${namespace}`, "--advertise-client-url="],
     ...(tls ? [`--cacert=${tls.caFile}`, `--cert-file=${tls.certFile}`, `--key-file=${tls.keyFile}`] : []),
   ];

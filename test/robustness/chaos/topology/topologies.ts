@@ -44,7 +44,7 @@ export const topologies: readonly Topology[] = [
     name: "etcd-namespace",
     title: "etcd 3.7, `etcd grpc-proxy --namespace`",
     etcdSeries: "3.7",
-    // No session survives there; see findings/etcd-grpc-proxy-auth-does-not-renew-leases.sh.
+    // No session survives there; see test/compat/upstream/etcd-grpc-proxy-auth-does-not-renew-leases.sh.
     lacksAuth: true,
     // The proxy keeps using a member that hangs or is cut off, and renews the lease of a client that has stopped.
     // Lost sessions also end registrations, without which calls by name fail.

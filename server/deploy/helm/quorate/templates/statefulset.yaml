@@ -9,7 +9,7 @@ metadata:
 spec:
   replicas: {{ .Values.replicas }}
   serviceName: {{ $name }}-members
-  # No member is ready without a quorum.
+  # No member is ready without a quorum. With this policy, an update also replaces a pod while another is not ready.
   podManagementPolicy: Parallel
   {{- if eq .Values.updateStrategy "OnDelete" }}
   updateStrategy: { type: OnDelete }

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # hono: bodyLimit fails a chunked request that is within the limit if the Node adapter leaves the global Request alone.
 #
-# Package:   hono 4.13.28 and @hono/node-server 2.1.13 (npm), Node 20.20.2
+# Package:   this project's hono and @hono/node-server
 # Behaviour: with `overrideGlobalObjects: false`, a 2-byte POST without Content-Length to a route behind `bodyLimit` gets status 500.
 #            The middleware calls `new Request(c.req.raw, ...)`, and the native constructor rejects the adapter's request object.
 # Expected:  status 200, as with Content-Length.
@@ -11,10 +11,11 @@
 #
 # Ends with status 0 while this is so, with 1 once hono does something else.
 set -euo pipefail
+modules=$(cd "$(dirname "$0")/../../.." && pwd)/node_modules
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 cd "$work"
-npm install --silent --no-audit --no-fund --prefix . hono@4.13.28 @hono/node-server@2.1.13
+ln -s "$modules" node_modules
 cat >main.mjs <<'JS'
 import { once } from "node:events";
 import { serve } from "@hono/node-server";

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # etcd: with auth enabled, a keepalive through the gRPC proxy succeeds but does not renew a lease that has keys.
 #
-# Package:   go.etcd.io/etcd/server/v3 and go.etcd.io/etcd/etcdctl/v3 v3.7.5 (Go module proxy)
+# Package:   etcd 3.7, from scripts/get-etcd
 # Behaviour: root grants a lease of 300 s and attaches a key. Five seconds later, it sends a keepalive through the proxy,
 #            and then one to the member. Only the second restores the TTL.
 # Expected:  both renew the lease, or the first fails.
@@ -10,6 +10,7 @@
 #
 # Exits with status 0 if the behaviour reproduces, and 1 otherwise.
 set -euo pipefail
+PATH=$("$(dirname "$0")/../../../scripts/get-etcd" 3.7):$PATH
 directory=$(mktemp -d)
 pids=()
 trap '((${#pids[@]} == 0)) || kill "${pids[@]}"; wait; rm -rf "$directory"' EXIT
@@ -17,14 +18,11 @@ cd "$directory"
 member=http://127.0.0.1:23896
 proxy=127.0.0.1:23898
 
-printf 'module finding\ngo 1.21\nrequire go.etcd.io/etcd/server/v3 v3.7.5\nrequire go.etcd.io/etcd/etcdctl/v3 v3.7.5\n' >go.mod
-CGO_ENABLED=0 go build -mod=mod -gcflags=all=-dwarf=false -o etcd go.etcd.io/etcd/server/v3
-CGO_ENABLED=0 go build -mod=mod -gcflags=all=-dwarf=false -o etcdctl go.etcd.io/etcd/etcdctl/v3
-ctl() { ./etcdctl --dial-timeout 30s --command-timeout 30s --endpoints "$@"; }
-./etcd --listen-client-urls $member --advertise-client-urls $member --listen-peer-urls http://127.0.0.1:23897 2>log &
+ctl() { etcdctl --dial-timeout 30s --command-timeout 30s --endpoints "$@"; }
+etcd --listen-client-urls $member --advertise-client-urls $member --listen-peer-urls http://127.0.0.1:23897 2>log &
 pids+=($!)
 { ctl $member user add root:secret && ctl $member user grant-role root root && ctl $member auth enable; } >log
-./etcd grpc-proxy start --endpoints $member --listen-addr $proxy 2>log &
+etcd grpc-proxy start --endpoints $member --listen-addr $proxy 2>log &
 pids+=($!)
 export ETCDCTL_USER=root:secret
 

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Deno: the node:http client sends a POST twice if a reused keep-alive connection closes before the response.
 #
-# Package:   deno 2.9.6 (npm), compared with Node 20.20.2
+# Package:   deno 2.9.6 (npm), compared with Node.js
 # Behaviour: the server reads a whole POST on a reused connection and closes it. Deno sends the POST again on a new
 #            connection and reports the second response, so the caller cannot tell that it ran twice.
 # Expected:  ECONNRESET and one execution, as in Node.js (RFC 9110, section 9.2.2).

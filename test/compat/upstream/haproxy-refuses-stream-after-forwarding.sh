@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # HAProxy: a gRPC call that the server has received is reset with REFUSED_STREAM, so that the client sends it again.
 #
-# Package:   haproxy 2.6.12 (Debian 12), @grpc/grpc-js 1.14.0
+# Package:   the installed HAProxy, seen with 2.6.12, and this project's @grpc/grpc-js
 # Behaviour: the server reads a complete unary request, and closes its connection without a response. HAProxy, in
 #            `mode http`, resets the client's stream with REFUSED_STREAM. By default, grpc-js then repeats the call.
 # Expected:  status 502 or another error code. RFC 9113 section 8.7 reserves REFUSED_STREAM for unprocessed requests.
@@ -10,14 +10,13 @@
 #
 # Exits with status 0 if the behaviour reproduces, and 1 otherwise.
 set -euo pipefail
+modules=$(cd "$(dirname "$0")/../../.." && pwd)/node_modules
 directory=$(mktemp -d)
 pids=()
 trap '((${#pids[@]} == 0)) || kill "${pids[@]}"; wait; rm -rf "$directory"' EXIT
 cd "$directory"
 
-apt-get download -qq 'haproxy=2.6.12-*' liblua5.3-0 libopentracing-c-wrapper0 libopentracing1 2>log
-for package in ./*.deb; do dpkg --extract "$package" root; done
-npm install --silent --prefix . @grpc/grpc-js@1.14.0
+ln -s "$modules" node_modules
 cat >haproxy.cfg <<'CONFIG'
 global
   maxconn 100
@@ -29,7 +28,7 @@ listen grpc
   bind 127.0.0.1:23881 proto h2
   server only 127.0.0.1:23882 proto h2
 CONFIG
-LD_LIBRARY_PATH=$(echo root/usr/lib/*-linux-gnu) root/usr/sbin/haproxy -db -f haproxy.cfg &
+haproxy -db -f haproxy.cfg &
 pids+=($!)
 until (: </dev/tcp/127.0.0.1/23881) 2>log; do
   kill -0 "${pids[0]}"

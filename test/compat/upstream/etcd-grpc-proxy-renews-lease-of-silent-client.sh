@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # etcd: the gRPC proxy keeps renewing a lease after its client has stopped sending keepalives.
 #
-# Package:   go.etcd.io/etcd/server/v3 v3.7.5 (Go module proxy)
+# Package:   etcd 3.7, from scripts/get-etcd
 # Behaviour: two leases have a TTL of 12 s. A client sends one keepalive for each, directly and through the proxy, and then
 #            keeps both streams open without sending more, as a frozen process does.
 # Expected:  both leases have expired after 16 s.
@@ -10,6 +10,7 @@
 #
 # Exits with status 0 if the behaviour reproduces, and 1 otherwise.
 set -euo pipefail
+PATH=$("$(dirname "$0")/../../../scripts/get-etcd" 3.7):$PATH
 directory=$(mktemp -d)
 pids=()
 trap '((${#pids[@]} == 0)) || kill "${pids[@]}"; wait; rm -rf "$directory"' EXIT
@@ -17,13 +18,11 @@ cd "$directory"
 member=http://127.0.0.1:23916
 proxy=127.0.0.1:23918
 
-printf 'module finding\ngo 1.21\nrequire go.etcd.io/etcd/server/v3 v3.7.5\n' >go.mod
-CGO_ENABLED=0 go build -mod=mod -gcflags=all=-dwarf=false -o etcd go.etcd.io/etcd/server/v3
 ready() { curl --silent --fail --retry 30 --retry-all-errors --retry-delay 1 "$1/health" >log; }
-./etcd --listen-client-urls $member --advertise-client-urls $member --listen-peer-urls http://127.0.0.1:23917 2>log &
+etcd --listen-client-urls $member --advertise-client-urls $member --listen-peer-urls http://127.0.0.1:23917 2>log &
 pids+=($!)
 ready $member
-./etcd grpc-proxy start --endpoints $member --listen-addr $proxy 2>log &
+etcd grpc-proxy start --endpoints $member --listen-addr $proxy 2>log &
 pids+=($!)
 ready http://$proxy
 

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # undici: after a 307, fetch resends a form under the wrong boundary, and cannot resend a typed array.
 #
-# Package:   undici 6.29.2 (npm), Node 20.20.2
+# Package:   undici 6.29.2 (npm). Node.js 22 has this major version.
 # Behaviour: the form is encoded again with a new boundary, but Content-Type keeps the old one, so the server cannot parse it.
 #            With a Uint8Array, fetch rejects.
 # Expected:  the second request has the same content as the first, as with a Blob.
