@@ -3,11 +3,7 @@
 import { channel } from "node:diagnostics_channel";
 import type { OwnershipLostError } from "./errors.ts";
 
-/**
- * The messages that recipes publish through `node:diagnostics_channel`, by channel name.
- *
- * @experimental
- */
+/** The messages that recipes publish through `node:diagnostics_channel`, by channel name. */
 export interface RecipeDiagnostics {
   /** Published when a lock, leadership or shard is acquired, released or lost, or an attempt fails. */
   "quorate:ownership": {

@@ -2,11 +2,7 @@
 import { channel } from "node:diagnostics_channel";
 import type { QuorateError, SessionLostReason } from "./errors.ts";
 
-/**
- * The messages that clients publish through `node:diagnostics_channel`, by channel name.
- *
- * @experimental
- */
+/** The messages that clients publish through `node:diagnostics_channel`, by channel name. */
 export interface ClientDiagnostics {
   /** Published when a unary call finishes. */
   "quorate:call": {

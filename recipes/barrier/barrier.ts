@@ -32,7 +32,6 @@ const maxRequestDelayMs = 20 * 60_000;
  * A barrier is advisory and does not record which waiters have passed. Use it for ordering ("do not start before the
  * import finishes"), not for mutual exclusion. Any client can release it, including `etcdctl del NAME`.
  *
- * @experimental
  * @example
  * const barrier = new Barrier(client, "barriers/import");
  * await barrier.hold();

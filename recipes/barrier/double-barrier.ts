@@ -37,11 +37,7 @@ import { retryInSession } from "../ownership/session-retry.ts";
 import { waitDelete } from "../ownership/wait-delete.ts";
 import { type Sessions, sessionsOf } from "../session/session-source.ts";
 
-/**
- * Options of {@link DoubleBarrier}.
- *
- * @experimental
- */
+/** Options of {@link DoubleBarrier}. */
 export interface DoubleBarrierOptions extends LockOptions {
   /** Number of participants per round, from 1 to 100. Must be the same for all users of the barrier. */
   readonly count: number;
@@ -60,7 +56,6 @@ const readyKey = (name: string): string => `${name}/ready`;
  * A participant that crashes after the round has started counts as having left. One that crashes earlier no longer
  * counts towards `count`, so the others wait for a replacement.
  *
- * @experimental
  * @example
  * const round = new DoubleBarrier(client, "barriers/round", { count: 3 });
  * const handle = await round.enter({ timeout: "1m" });
@@ -227,11 +222,7 @@ export class DoubleBarrier {
   }
 }
 
-/**
- * A participant's membership in a started round, returned by {@link DoubleBarrier.enter}.
- *
- * @experimental
- */
+/** A participant's membership in a started round, returned by {@link DoubleBarrier.enter}. */
 export class BarrierHandle extends Ownership {
   readonly #readyRevision: bigint;
 

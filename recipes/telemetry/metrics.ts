@@ -59,7 +59,6 @@ const leaseLosses: readonly SessionLostReason[] = ["deadline", "notFound", "stor
  * @param prometheus The `prom-client` module, version 15.
  * @returns A subscription. Disposing of it stops collecting and removes the metrics from the registry.
  *
- * @experimental
  * @example
  * import * as prometheus from "prom-client";
  * import { collectMetrics } from "quorate-client";

@@ -48,7 +48,6 @@ export interface OpenTelemetryModule {
  * @param openTelemetry The `@opentelemetry/api` module, version 1.
  * @returns A subscription. Disposing of it stops tracing and ends the spans of locks that are still held.
  *
- * @experimental
  * @example
  * import * as openTelemetry from "@opentelemetry/api";
  * import { traceSpans } from "quorate-client";

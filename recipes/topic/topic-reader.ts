@@ -37,11 +37,7 @@ import {
 } from "../internal/waiting.ts";
 import { type Cursor, isMessage, messageKeyPrefix, readBacklog, readPositions, storeCursor } from "./topic-position.ts";
 
-/**
- * Options of {@link Topic.read}.
- *
- * @experimental
- */
+/** Options of {@link Topic.read}. */
 export interface TopicReadOptions {
   /**
    * Makes the reader durable: its position is stored under this name, and reading resumes from there. Use a name in one
@@ -74,11 +70,7 @@ export interface TopicReadOptions {
   readonly onMissed?: (count: number) => unknown;
 }
 
-/**
- * A message read from a {@link Topic}.
- *
- * @experimental
- */
+/** A message read from a {@link Topic}. */
 export interface TopicMessage<T = string> {
   /** The message's create revision, greater than that of every earlier message. */
   readonly position: bigint;
@@ -112,8 +104,6 @@ const defaultSaveTimeoutMs = 3000;
 /**
  * An async iterator of messages, returned by {@link Topic.read}. A message is acknowledged when the next one is
  * requested, so a named reader receives the last message again after a crash or after leaving the loop.
- *
- * @experimental
  */
 export class TopicReader<T = string> implements AsyncIterableIterator<TopicMessage<T>>, AsyncDisposable {
   readonly #client: Client;

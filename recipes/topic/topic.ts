@@ -25,11 +25,7 @@ import { RetentionLeases, toRetentionMs } from "./retention-leases.ts";
 import { messageKeyPrefix, publishedKey } from "./topic-position.ts";
 import { TopicReader, type TopicReadOptions } from "./topic-reader.ts";
 
-/**
- * Options of {@link Topic}.
- *
- * @experimental
- */
+/** Options of {@link Topic}. */
 export interface TopicOptions<T> {
   /** Codec for message values. Default: UTF-8 strings. */
   readonly codec?: Codec<T>;
@@ -44,7 +40,6 @@ export interface TopicOptions<T> {
  * and is deleted after `retention`, whether or not it was read. Use a {@link Queue} to distribute work and a
  * {@link SharedValue} to share state.
  *
- * @experimental
  * @example Cache invalidation
  * const changes = new Topic(client, "topics/prices");
  * for await (const { value: article } of changes.read()) cache.delete(article);

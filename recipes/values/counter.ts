@@ -17,7 +17,6 @@ const encoder = new TextEncoder();
  * Each addition is applied exactly once, even if connections break or responses are lost. Additions made while a write
  * is in flight are batched, so one process can add thousands of times per second.
  *
- * @experimental
  * @example
  * const orders = new Counter(client, "counters/orders");
  * const number = await orders.add();

@@ -11,21 +11,13 @@ import type { RecipeOptions } from "../options.ts";
 import { sessionsOf } from "../session/session-source.ts";
 import { AtomicValue, type Stored } from "./atomic-value.ts";
 
-/**
- * Options of {@link SharedValue}.
- *
- * @experimental
- */
+/** Options of {@link SharedValue}. */
 export interface SharedValueOptions<T> extends RecipeOptions {
   /** Codec for the value. Default: UTF-8 strings. */
   readonly codec?: Codec<T>;
 }
 
-/**
- * A snapshot of a {@link SharedValue}.
- *
- * @experimental
- */
+/** A snapshot of a {@link SharedValue}. */
 export interface ValueSnapshot<T> {
   /** The value; `undefined` if the key does not exist. */
   readonly value: T | undefined;
@@ -40,7 +32,6 @@ export interface ValueSnapshot<T> {
  * Reads and writes reject with {@link TimeoutError} after `timeout`, and with `CodecError` if the codec rejects a
  * value. An error's `outcome` is `unknown` if a write may have been applied.
  *
- * @experimental
  * @example
  * const limit = new SharedValue(client, "limits/uploads", { codec: jsonCodec(z.number()) });
  * await limit.update((megabytes = 10) => megabytes * 2);

@@ -53,7 +53,6 @@ import { waitForReports } from "./release-watch.ts";
  * All calls retry while the cluster is unavailable. They reject with {@link TimeoutError} after `timeout`. An error's
  * `outcome` says whether a write may have been applied.
  *
- * @experimental
  *
  * @example
  * const shop = new ConfigReleases(client, "releases/shop");

@@ -21,8 +21,6 @@ const pageSize = 5000;
 /**
  * Returns the configurations with at least one release whose names start with `prefix` (default: all), sorted by key.
  * It lists every key under the prefix, without values, and needs read permission on all of them.
- *
- * @experimental
  */
 export async function listConfigs(
   client: Client,

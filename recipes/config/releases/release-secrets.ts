@@ -30,11 +30,7 @@ const keysRemedy = `set ${encryptionKeysVariable}, or pass \`encryptionKeys\` (-
 
 export const splitKeys = (text: string): string[] => text.split(/[\s,]+/).filter((key) => key !== "");
 
-/**
- * Returns a new random key for the `encryptionKeys` option: 32 bytes in base64url.
- *
- * @experimental
- */
+/** Returns a new random key for the `encryptionKeys` option: 32 bytes in base64url. */
 export const generateEncryptionKey = (): string => randomBytes(keyBytes).toString("base64url");
 
 /** Returns the keys by their ID, in the given order. `origin` names them in errors, which never quote a key. */

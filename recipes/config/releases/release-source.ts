@@ -46,11 +46,7 @@ import {
 import { Reporter } from "./release-reporter.ts";
 import { encryptedPaths, isEncrypted, Keyring } from "./release-secrets.ts";
 
-/**
- * Options of {@link releaseSource}.
- *
- * @experimental
- */
+/** Options of {@link releaseSource}. */
 export interface ReleaseSourceOptions extends ConfigSourceOptions {
   /** Identifies this instance in the status and in canary selectors. Default: `<hostname>-<pid>`. */
   readonly instance?: string | undefined;
@@ -97,7 +93,6 @@ export interface ReleaseSourceOptions extends ConfigSourceOptions {
  *
  * @throws {InvalidArgumentError} The name or an option is invalid.
  *
- * @experimental
  *
  * @example
  * const schema = z.object({ port: z.number() });
@@ -199,11 +194,7 @@ export function releaseSource(client: Client, name: string, options: ReleaseSour
   return asConfigSource(source);
 }
 
-/**
- * Returns the version in `config.current` of each {@link releaseSource}, by name; 0 if nothing has been published.
- *
- * @experimental
- */
+/** Returns the version in `config.current` of each {@link releaseSource}, by name; 0 if nothing has been published. */
 export function releaseVersions<T>(config: Config<T>): { readonly [name: string]: number } {
   const releases = config.statesInEffect.flatMap((state) => state?.release ?? []);
   return Object.fromEntries(releases.map(({ name, version }) => [name, version]));

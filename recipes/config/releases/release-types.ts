@@ -4,11 +4,7 @@ import type { ConfigIssue } from "../../config/config-error.ts";
 import type { ConfigDifference } from "../../config/config-options.ts";
 import type { ConfigTree } from "../../config/config-tree.ts";
 
-/**
- * Options of {@link ConfigReleases}.
- *
- * @experimental
- */
+/** Options of {@link ConfigReleases}. */
 export interface ConfigReleasesOptions {
   /**
    * Needed to publish new secrets and to compare, validate or reveal stored ones. Each key is 32 bytes in base64 or
@@ -20,11 +16,7 @@ export interface ConfigReleasesOptions {
   readonly author?: string | undefined;
 }
 
-/**
- * An entry of the release history.
- *
- * @experimental
- */
+/** An entry of the release history. */
 export interface ReleaseInfo {
   /** Counts from 1 and is never reused. */
   readonly version: number;
@@ -46,11 +38,7 @@ export interface ReleaseInfo {
   readonly restores?: number | undefined;
 }
 
-/**
- * A release with its values.
- *
- * @experimental
- */
+/** A release with its values. */
 export interface Release extends ReleaseInfo {
   /** The values, with secrets in the `secretFormat` that was passed to {@link ConfigReleases.get}. */
   readonly values: ConfigTree;
@@ -58,11 +46,7 @@ export interface Release extends ReleaseInfo {
   readonly secrets: readonly string[];
 }
 
-/**
- * Options of {@link ConfigReleases.diff}.
- *
- * @experimental
- */
+/** Options of {@link ConfigReleases.diff}. */
 export interface DiffOptions extends CallOptions {
   /** The version of this configuration to compare with. Default: the stable release. */
   readonly from?: number | undefined;
@@ -81,11 +65,7 @@ export interface DiffOptions extends CallOptions {
   readonly restoreSecrets?: readonly string[] | undefined;
 }
 
-/**
- * Result of {@link ConfigReleases.diff}.
- *
- * @experimental
- */
+/** Result of {@link ConfigReleases.diff}. */
 export interface ReleaseDiff {
   /** The version that was compared with, or 0 if there is none. Pass it to {@link PublishOptions.baseVersion}. */
   readonly baseVersion: number;
@@ -102,8 +82,6 @@ export interface ReleaseDiff {
 /**
  * Selects the instances that receive a release first. An instance that starts later receives the stable release, unless
  * it has the ID of a canary or the selected `labels`.
- *
- * @experimental
  */
 export type CanarySelector =
   | {
@@ -119,21 +97,13 @@ export type CanarySelector =
       readonly percent: number;
     };
 
-/**
- * Options of every call that can wait for a rollout.
- *
- * @experimental
- */
+/** Options of every call that can wait for a rollout. */
 export interface RolloutOptions extends CallOptions {
   /** Called with the status when the wait starts and whenever it changes. */
   readonly onProgress?: ((status: ReleaseStatus) => void) | undefined;
 }
 
-/**
- * Options of {@link ConfigReleases.publish}, {@link ConfigReleases.set} and {@link ConfigReleases.unset}.
- *
- * @experimental
- */
+/** Options of {@link ConfigReleases.publish}, {@link ConfigReleases.set} and {@link ConfigReleases.unset}. */
 export interface PublishOptions extends RolloutOptions {
   /** Describes the change. Default: empty. */
   readonly message?: string | undefined;
@@ -181,11 +151,7 @@ export interface PublishOptions extends RolloutOptions {
   readonly maxHistory?: number | undefined;
 }
 
-/**
- * Options of {@link ConfigReleases.copy}.
- *
- * @experimental
- */
+/** Options of {@link ConfigReleases.copy}. */
 export interface CopyOptions extends PublishOptions {
   /** The version of the other configuration to copy. Default: its stable release. */
   readonly version?: number | undefined;
@@ -204,11 +170,7 @@ export interface CopyOptions extends PublishOptions {
   readonly copySecrets?: readonly string[] | undefined;
 }
 
-/**
- * Options of {@link ConfigReleases.rollback}.
- *
- * @experimental
- */
+/** Options of {@link ConfigReleases.rollback}. */
 export interface RollbackOptions extends RolloutOptions {
   /** The version whose values to restore. Default: withdraw the canary, or else restore the previous stable release. */
   readonly to?: number | undefined;
@@ -234,11 +196,7 @@ export interface RollbackOptions extends RolloutOptions {
   readonly wait?: boolean | undefined;
 }
 
-/**
- * Result of a call that changes releases.
- *
- * @experimental
- */
+/** Result of a call that changes releases. */
 export interface PublishResult {
   /**
    * - `released`: `version` is the stable release.
@@ -259,11 +217,7 @@ export interface PublishResult {
   readonly warnings?: readonly ConfigIssue[] | undefined;
 }
 
-/**
- * Result of {@link ConfigReleases.status}.
- *
- * @experimental
- */
+/** Result of {@link ConfigReleases.status}. */
 export interface ReleaseStatus {
   /** Name of the configuration. */
   readonly name: string;

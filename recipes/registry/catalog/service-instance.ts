@@ -69,15 +69,9 @@ export interface ServiceInstance extends ServiceEndpoint {
   readonly checks: readonly CheckState[];
   /**
    * `true` if the instance has probes but no {@link HealthChecker} runs for its service. The last results then remain.
-   *
-   * @experimental
    */
   readonly isCheckerMissing: boolean;
-  /**
-   * See {@link PersistentInstanceOptions.annotations}.
-   *
-   * @experimental
-   */
+  /** See {@link PersistentInstanceOptions.annotations}. */
   readonly annotations: Readonly<Record<string, string>>;
 }
 

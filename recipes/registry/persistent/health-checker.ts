@@ -24,11 +24,7 @@ import { ProbeAllowList } from "./allow-list.ts";
 import { HostProbes } from "./host-probes.ts";
 import { type CheckerContext, InstanceMonitor } from "./instance-monitor.ts";
 
-/**
- * Options of {@link Registry.startHealthChecker}.
- *
- * @experimental
- */
+/** Options of {@link Registry.startHealthChecker}. */
 export interface HealthCheckerOptions extends CallOptions {
   /**
    * The networks and ports that probes may connect to, each as `NETWORK:PORTS`: `10.0.0.0/8:5432`, `10.1.0.7:8000-8999`
@@ -49,11 +45,7 @@ export interface HealthCheckerOptions extends CallOptions {
   readonly minInterval?: Duration | undefined;
 }
 
-/**
- * A change of the status of a check.
- *
- * @experimental
- */
+/** A change of the status of a check. */
 export interface CheckChange {
   /** The service name. */
   readonly service: string;
@@ -77,8 +69,6 @@ const maxConcurrentWrites = 16;
  * checkers is elected, and another takes over if it stops. Its writes are fenced, so a paused or partitioned checker
  * cannot overwrite the results of its successor. Probes with {@link PersistentCheck.runOn} need no election: the checkers
  * on that host run them. It keeps the process alive until it or its client is closed.
- *
- * @experimental
  */
 export class HealthChecker
   extends ContextEmitter<{

@@ -26,11 +26,7 @@ import {
 } from "../../registry/records/persistent-store.ts";
 import { checksAnnotation, type PersistentRecord, truncateOutput } from "../../registry/records/state-record.ts";
 
-/**
- * Options of {@link PersistentInstances.add}.
- *
- * @experimental
- */
+/** Options of {@link PersistentInstances.add}. */
 export interface PersistentInstanceOptions extends CallOptions {
   /** Service name; see {@link RegisterOptions.service}. */
   readonly service: string;
@@ -63,7 +59,6 @@ export interface PersistentInstanceOptions extends CallOptions {
  * Every method requires read and write permission on `services/<service>/`, retries while the cluster is unavailable, and rejects
  * with {@link TimeoutError} after `timeout`. All of them can be repeated safely.
  *
- * @experimental
  *
  * @example
  * await registry.persistent.add({ service: "db", address: "10.0.0.5:5432", checks: [{ tcp: "10.0.0.5:5432" }] });

@@ -17,8 +17,6 @@ export type CheckStatus = "passing" | "warning" | "critical";
 /**
  * A check of a persistent instance. Set exactly one of `http`, `tcp`, `grpc` and `ttl`. The first three are probes,
  * which need a running {@link HealthChecker}.
- *
- * @experimental
  */
 export interface PersistentCheck {
   /** Unique within the instance. Default: the type of the check, such as `http`, and `http:2` for a second one. */

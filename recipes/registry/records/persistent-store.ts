@@ -29,11 +29,7 @@ import {
   resultsOf,
 } from "./state-record.ts";
 
-/**
- * Identifies a persistent instance.
- *
- * @experimental
- */
+/** Identifies a persistent instance. */
 export interface PersistentRef {
   /** The service name. */
   readonly service: string;

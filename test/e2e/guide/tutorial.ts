@@ -174,7 +174,7 @@ export async function followTutorial(t: TestContext, project: string): Promise<v
   // In a pipe, the default output is JSON.
   const explanation = await reader.run(`${reader.next().trim()} --write-out simple`);
   assert.match(explanation, patternOf(reader.next(), "m"));
-  assert.match(explanation, new RegExp(`process ${pidOf(orders[0])}`));
+  assert.match(explanation, new RegExp(`pid ${pidOf(orders[0])}\\).* is the leader`));
 
   const members = await growCluster(reader, shop);
   for (const program of [shop.loop, shop.web, ...orders, shop.prices, ...members]) await pressCtrlC(program);

@@ -4,7 +4,4 @@ import { deliveryCommands } from "../config/deliver.ts";
 import { inspectCommands } from "../config/inspect.ts";
 import { releaseCommands } from "../config/release.ts";
 
-/** All of them work on releases, which are experimental. */
-export const commands: readonly Command[] = [...inspectCommands, ...releaseCommands, ...deliveryCommands].map(
-  (command) => ({ ...command, isExperimental: true }),
-);
+export const commands: readonly Command[] = [...inspectCommands, ...releaseCommands, ...deliveryCommands];

@@ -299,11 +299,11 @@ test("the overview lists every command on two screens", async () => {
 });
 
 test("the help states which commands are experimental", async () => {
-  for (const name of ["config publish", "explain queue", "service add-persistent"]) {
+  for (const name of ["top", "explain queue", "quota export"]) {
     assert.match(await helpText(name.split(" ")), /\(experimental\)\..*may change in a minor release/s, name);
   }
-  assert.match(await helpText(["service"]), /Deletes a persistent instance \(experimental\)/);
-  assert.doesNotMatch(await helpText(["service", "register"]), /experimental/);
+  assert.match(await helpText(["quota"]), /as JSON \(experimental\)/);
+  for (const name of ["service", "config", "topic"]) assert.doesNotMatch(await helpText([name]), /experimental/, name);
 });
 
 test("a command warns about a client variable that is unknown or has a member's prefix", async () => {
