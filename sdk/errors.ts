@@ -432,3 +432,8 @@ export class LeaseLostError extends QuorateError {
 
 export const isDenied = (error: unknown): boolean =>
   error instanceof QuorateError && error.code === "PERMISSION_DENIED";
+
+/** @internal A rejection handler that resolves to `undefined` if the user lacks a permission, and rethrows any other error. */
+export function ignoreDenial(error: unknown): undefined {
+  if (!isDenied(error)) throw error;
+}

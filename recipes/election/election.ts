@@ -7,8 +7,9 @@ import { isUnconfirmed, withUnknownOutcome } from "../errors.ts";
 import { retry, type WaitDeadline, waitForCluster } from "../internal/waiting.ts";
 import type { RecipeOptions } from "../options.ts";
 import { type Acquired, acquire, type Claim } from "../ownership/acquire.ts";
-import { checkedName, isContender, toContender } from "../ownership/contenders.ts";
-import { listContenders, waiterSpecOf } from "../ownership/lock-kinds.ts";
+import { checkedName } from "../ownership/contenders.ts";
+import { waiterSpecOf } from "../ownership/lock-kinds.ts";
+import { readLockState } from "../ownership/lock-state.ts";
 import { Ownership } from "../ownership/ownership.ts";
 import { handOver, runOwning } from "../ownership/run-owning.ts";
 import { throwIfNoLease } from "../ownership/session-retry.ts";
@@ -184,11 +185,11 @@ export class Election {
     /** The other candidates, in the order in which they would be elected. */
     readonly candidates: readonly Leader[];
   }> {
-    const { revision, items } = await listContenders(this.#sessions.client, this.name, options);
-    const candidates = items.filter((item) => isContender(this.name, item)).map(toContender);
-    // While another kind of lock holds the name, the first candidate waits too.
-    const leader = candidates[0]?.key === items[0]?.key ? candidates.shift() : undefined;
-    return { revision, leader, candidates };
+    const { revision, holders, waiters } = await readLockState(this.#sessions.client, this.name, options);
+    // Another kind of lock may hold the name, or wait for it.
+    const candidatesOf = (entries: typeof holders): Leader[] =>
+      entries.flatMap(({ kind, permits: _, ...candidate }) => (kind === "mutex" ? [candidate] : []));
+    return { revision, leader: candidatesOf(holders)[0], candidates: candidatesOf(waiters) };
   }
 
   /**

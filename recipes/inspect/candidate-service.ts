@@ -3,9 +3,10 @@
 
 import type { Client } from "../../sdk/index.ts";
 import { mapConcurrently } from "../../sdk/internal/map-concurrently.ts";
-import { ignoreCodes } from "../../tools/diagnostics/client-errors.ts";
+import { ignoreDenial } from "../../sdk/internal.ts";
+import { serviceOf } from "../registry/records/endpoint-record.ts";
+import { identify } from "./identify.ts";
 import { readLease } from "./key-leases.ts";
-import { identify, serviceOf } from "../../tools/diagnostics/explain/names.ts";
 
 /** A lease with more keys in the registry belongs to a registrar, not to one service. */
 const maxRegistryKeys = 16;
@@ -16,9 +17,7 @@ async function readService(client: Client, id: bigint, signal: AbortSignal | und
   const keys = (await readLease(client, id, signal))?.keys ?? [];
   const registered = keys.filter((key) => serviceOf(client, key) !== undefined);
   if (registered.length > maxRegistryKeys) return undefined;
-  const known = await Promise.all(
-    registered.map((key) => identify(client, key, signal).catch(ignoreCodes("PERMISSION_DENIED"))),
-  );
+  const known = await Promise.all(registered.map((key) => identify(client, key, signal).catch(ignoreDenial)));
   const names = new Set(known.flatMap((one) => (one?.kind === "service" ? [one.name] : [])));
   return names.size === 1 ? [...names][0] : undefined;
 }

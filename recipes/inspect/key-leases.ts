@@ -3,8 +3,10 @@
 
 import type { KeyWithLease } from "../../recipes/ownership/waiter-spec.ts";
 import { bytesCodec, type Client, compare, type KeyInfo, type KeyOrRange, QuorateError } from "../../sdk/index.ts";
-import type { LeaseInfo } from "../../sdk/internal.ts";
-import { isDenied } from "../../sdk/internal.ts";
+import { isDenied, keyIdentity, type LeaseInfo } from "../../sdk/internal.ts";
+import { shardsPrefix } from "../shards/layout.ts";
+import { classifyKey } from "./key-classifier.ts";
+import { afterDirectory, restOf } from "./scan-range.ts";
 
 const maxKeysPerRead = 64;
 
@@ -37,6 +39,30 @@ export async function listKeyLeases(
 
   const listed = await client.kv.keys(range, { limit: limit + 1, signal });
   return { keys: await withLeases(listed.slice(0, limit)), next: listed[limit]?.keyBytes };
+}
+
+const firstPageKeys = 500;
+const maxPageKeys = 10_000;
+
+/** Lists the keys under a prefix, but at most a page of each set of shards, which can have thousands of leased keys. */
+export async function listBelow(
+  client: Client,
+  prefix: string,
+  { maxKeys, signal }: { readonly maxKeys: number; readonly signal: AbortSignal | undefined },
+): Promise<{ readonly keys: readonly KeyWithLease[]; readonly isTruncated: boolean }> {
+  const keys: KeyWithLease[] = [];
+  for (let range = restOf(prefix, ""); range !== undefined;) {
+    if (keys.length >= maxKeys) return { keys, isTruncated: true };
+    // Pages grow, because etcd counts the rest of the range for each one.
+    const limit = Math.min(Math.max(firstPageKeys, keys.length), maxPageKeys, maxKeys - keys.length);
+    const page = await listKeyLeases(client, range, { limit, signal });
+    keys.push(...page.keys);
+    if (page.next === undefined) break;
+    const next = keyIdentity(page.next);
+    const found = classifyKey(next, 0n);
+    range = restOf(prefix, found?.kind === "shards" ? afterDirectory(shardsPrefix(found.name)) : next);
+  }
+  return { keys, isTruncated: false };
 }
 
 /** Listing the attached keys requires read permission on all of them, so fall back to the TTL alone. */

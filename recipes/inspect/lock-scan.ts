@@ -1,250 +1,206 @@
-// Scans for lock holders and waiters. There is no index of locks, so they are found through their leases, which are
-// usually far fewer than keys.
+// Finds the contenders of locks and elections. The store has no index of them, so they are found below a name or through
+// their leases, which are usually far fewer than keys.
 
-import {
-  classifyKey,
-  decodeLimit,
-  decodeSharedLimit,
-  type HolderInfo,
-  isFlatLock,
-  jobOf,
-  parseHolder,
-  type RecipeKey,
-  shardsPrefix,
-  sharedLimitKey,
-} from "../internal.ts";
-import { bytesCodec, type Client, type KeyValue, op } from "../../sdk/index.ts";
-import { isDenied } from "../../sdk/internal.ts";
-import { byteStringFrom, bytesOf, endOfPrefix } from "../../server/lib/byte-string.ts";
+import { bytesCodec, type Client, type Key, type KeyValue, op } from "../../sdk/index.ts";
 import { mapConcurrently } from "../../sdk/internal/map-concurrently.ts";
-import { readServices } from "./candidate-service.ts";
-import { type KeyLeasePage, listKeyLeases } from "./key-leases.ts";
-import { ApiError } from "../../tools/console/http/api-error.ts";
-import type { LockKind } from "../../tools/console/shared/coordination.ts";
-
-interface LockKey extends Omit<RecipeKey, "kind"> {
-  /** Locks and elections share a key layout and differ only in their values. */
-  readonly kind: Exclude<LockKind, "election" | "singleton" | "schedule">;
-}
-
-/** A holder or waiter, as stored in the cluster. */
-export interface Contender extends Found {
-  readonly token: bigint;
-  readonly info: HolderInfo | undefined;
-  readonly job: "singleton" | "schedule" | undefined;
-  readonly service: string | undefined;
-  /** The key's value if it is not holder metadata, which makes it an election candidate's value. */
-  readonly value: string | undefined;
-}
-
-/** A lock, election or semaphore with its holders and waiters. */
-export interface LockState {
-  readonly kind: LockKind;
-  readonly name: string;
-  readonly permits: number | undefined;
-  readonly holders: readonly Contender[];
-  readonly waiters: readonly Contender[];
-}
+import { ignoreDenial, type LeaseInfo } from "../../sdk/internal.ts";
+import { queuePrefix } from "../ownership/contenders.ts";
+import { kindOf } from "../ownership/lock-kinds.ts";
+import { decodeSharedLimit, sharedLimitKey } from "../ownership/permit-limit.ts";
+import type { KeyWithLease } from "../ownership/waiter-spec.ts";
+import { classifyKey, isFlatLock, type RecipeKey } from "./key-classifier.ts";
+import { listBelow, listKeyLeases } from "./key-leases.ts";
+import { type LockLine, toLockEntry, toLockLines } from "./lock-line.ts";
 
 export interface LockScan {
-  readonly locks: readonly LockState[];
-  /** True if the scan stopped at a limit. */
+  readonly locks: readonly LockLine[];
+  /** Whether the scan stopped at a limit, so that it may have missed a holder. */
   readonly isTruncated: boolean;
-  /** True if permissions may have hidden some locks. */
-  readonly isHidden: boolean;
 }
 
-interface Lease {
-  readonly remainingMs: number;
-  readonly ttlMs: number;
+export interface LeaseScan extends LockScan {
+  /** The leases that were read. */
+  readonly leases: ReadonlyMap<bigint, LeaseInfo>;
+  /** The error with which some keys were denied. */
+  readonly denial: Error | undefined;
 }
 
-interface Found extends LockKey, Lease {
-  readonly key: string;
-  readonly leaseId: bigint;
+export interface NameRead extends LockScan {
+  /** The keys under the name that were listed, including data and nested names. */
+  readonly keys: readonly KeyWithLease[];
+  /** The limit that some clients of a semaphore store even while it is unused. */
+  readonly sharedPermits: number | undefined;
 }
+
+/** The keys that may be contenders, by name. */
+type Candidates = ReadonlyMap<string, readonly Key[]>;
 
 const maxLeases = 5_000;
 const maxConcurrentRequests = 32;
 /** Stays below the default limit of 128 operations per transaction. */
 const readsPerTxn = 100;
-const maxKeys = 2_000;
-const maxKeysBelow = 20_000;
-const pageKeys = 500;
-const maxValueLength = 1_000;
+/** A scan of all locks lists the keys under a name only if they are so few. */
+const maxKeysRelisted = 500;
 
-export async function scanLeases(client: Client, signal: AbortSignal): Promise<LockScan> {
-  const ids = await client.lease.list({ signal });
-  const found: Found[] = [];
-  let isHidden = false;
-  await mapConcurrently(ids.slice(0, maxLeases), maxConcurrentRequests, async (leaseId) => {
-    try {
-      const lease = await client.lease.timeToLive(leaseId, { keys: true, signal });
-      if (lease === undefined) return;
-      const times = { remainingMs: lease.remainingMs, ttlMs: lease.grantedTtlMs };
-      for (const key of lease.keys) for (const locks of lockKeys(key, leaseId)) found.push({ ...locks, ...times });
-    } catch (error) {
-      if (!isDenied(error)) throw error;
-      isHidden = true;
-    }
-  });
-  return { locks: await assemble(client, found, signal), isTruncated: ids.length > maxLeases, isHidden };
+const lockKinds: readonly RecipeKey["kind"][] = ["lock", "flatLock", "readWriteLock", "semaphore"];
+
+/** Finds all locks through their leases. Rejects with `PERMISSION_DENIED` if the user may not list leases. */
+export async function findLocks(client: Client, signal: AbortSignal | undefined): Promise<LeaseScan> {
+  const { candidates, ...scan } = await scanLeases(client, signal);
+  const overwritten = await findOverwritten(client, candidates, signal);
+  return { ...scan, locks: await readLines(client, new Map([...candidates, ...overwritten]), signal) };
 }
 
-/** Scans by key prefix, for users who are not permitted to list leases. */
-export async function scanPrefixes(
+/** Finds the locks among the first `maxKeys` keys of each prefix, for a user who may not list leases. */
+export async function findLocksBelow(
   client: Client,
   prefixes: readonly string[],
-  signal: AbortSignal,
+  options: { readonly maxKeys: number; readonly signal: AbortSignal | undefined },
 ): Promise<LockScan> {
-  const lists = await Promise.all(prefixes.map((prefix) => listBelow(client, prefix, signal)));
-  const keys = lists.flatMap((list) => list.keys).flatMap(({ key, leaseId }) => lockKeys(key, leaseId));
-  const isTruncated = lists.some(({ next }) => next !== undefined);
-  return { locks: await assemble(client, await withLeases(client, keys, signal), signal), isTruncated, isHidden: true };
-}
-
-/**
- * Returns the holders and waiters of one name. The result usually has one entry, but a lock and a semaphore can share a
- * name.
- */
-export async function scanName(client: Client, name: string, signal: AbortSignal): Promise<readonly LockState[]> {
-  const flat = isFlatLock(name) ? [listKeyLeases(client, name, { limit: 1, signal })] : [];
-  const lists = await Promise.all([listBelow(client, `${name}/`, signal), ...flat]);
-  if (lists.some(({ next }) => next !== undefined)) {
-    // The listing was truncated and may have missed the holder, so fall back to a lease scan.
-    const { locks, isTruncated, isHidden } = await scanLeases(client, signal);
-    if (!isTruncated && !isHidden) return locks.filter((found) => found.name === name);
-    const cause = `more than ${maxKeysBelow} keys have this prefix`;
-    throw new ApiError(
-      "TOO_LARGE",
-      `failed to find the holder of ${name}: ${cause}. Use "quorate explain lock" instead`,
-    );
+  const lists = await Promise.all(prefixes.map((prefix) => listBelow(client, prefix, options)));
+  const keys = lists.flatMap((list) => list.keys);
+  const candidates = new Map<string, Key[]>();
+  for (const info of keys) {
+    const found = classifyKey(info.key, info.leaseId);
+    if (found !== undefined && !lockKinds.includes(found.kind)) continue;
+    // An overwritten key may have no recognizable form, but it is at most two levels below its name.
+    for (const name of (found === undefined ? parentsOf(info.key) : [found.name]).filter((one) =>
+      isCandidate(one, info),
+    ))
+      add(candidates, name, info.keyBytes);
   }
-  const own = lists
-    .flatMap((list) => list.keys)
-    .sort((a, b) => Number(a.createRevision - b.createRevision))
-    .flatMap(({ key, leaseId }) => lockKeys(key, leaseId))
-    .filter((key) => key.name === name)
-    .slice(0, maxKeys);
-  return assemble(client, await withLeases(client, own, signal), signal);
+  const isTruncated = lists.some((list) => list.isTruncated);
+  return { locks: await readLines(client, candidates, options.signal), isTruncated };
 }
 
-/** Lists the keys under a prefix, but at most a page of each set of shards, which can have thousands of leased keys. */
-async function listBelow(client: Client, prefix: string, signal: AbortSignal): Promise<KeyLeasePage> {
-  const start = byteStringFrom(Buffer.from(prefix));
-  const end = endOfPrefix(start);
-  const keys: KeyLeasePage["keys"][number][] = [];
-  for (let from = start || "\0"; from.startsWith(start);) {
-    if (keys.length >= maxKeysBelow) return { keys, next: bytesOf(from) };
-    const range = end === undefined ? { from: bytesOf(from) } : { from: bytesOf(from), to: bytesOf(end) };
-    const page = await listKeyLeases(client, range, { limit: pageKeys, signal });
-    keys.push(...page.keys);
-    if (page.next === undefined) break;
-    from = byteStringFrom(page.next);
-    const found = classifyKey(from, 0n);
-    if (found?.kind === "shards") from = endOfPrefix(shardsPrefix(found.name))!;
-  }
-  return { keys, next: undefined };
-}
-
-type LeasedKey = Omit<Found, keyof Lease>;
-
-const lockKinds: { readonly [kind in RecipeKey["kind"]]?: LockKey["kind"] } = {
-  lock: "lock",
-  flatLock: "lock",
-  readWriteLock: "sharedLock",
-  semaphore: "semaphore",
-};
-
-function lockKeys(key: string, leaseId: bigint): readonly LeasedKey[] {
-  const found = classifyKey(key, leaseId);
-  const kind = found && lockKinds[found.kind];
-  return found && kind ? [{ ...found, kind, key, leaseId }] : [];
-}
-
-async function withLeases(client: Client, keys: readonly LeasedKey[], signal: AbortSignal): Promise<readonly Found[]> {
-  const leases = new Map<bigint, Lease>();
-  await mapConcurrently([...new Set(keys.map(({ leaseId }) => leaseId))], maxConcurrentRequests, async (id) => {
-    const lease = await client.lease.timeToLive(id, { signal });
-    if (lease !== undefined) leases.set(id, { remainingMs: lease.remainingMs, ttlMs: lease.grantedTtlMs });
-  });
-  return keys.flatMap((key) => {
-    const lease = leases.get(key.leaseId);
-    return lease === undefined ? [] : [{ ...key, ...lease }];
-  });
-}
-
-async function assemble(client: Client, found: readonly Found[], signal: AbortSignal): Promise<readonly LockState[]> {
-  const semaphores = new Set(found.filter(({ kind }) => kind === "semaphore").map(({ name }) => name));
-  const values = await readAll(
-    client,
-    [...found.map(({ key }) => key), ...[...semaphores].map(sharedLimitKey)],
-    signal,
-  );
-  const current = found.flatMap((entry) => {
-    const kv = values.get(entry.key);
-    // The key was deleted, or attached to another lease, after it was listed.
-    return kv?.leaseId === entry.leaseId ? [toContender(entry, kv)] : [];
-  });
-  const candidates = current.filter(({ value }) => value !== undefined);
-  const services = await readServices(client, candidates, signal);
-  const named = current.map((one) => (one.value === undefined ? one : { ...one, service: services.get(one.leaseId) }));
-  return [...Map.groupBy(named, ({ kind, name }) => `${kind} ${name}`).values()].map((contenders) => {
-    const { kind, name } = contenders[0]!;
-    contenders.sort((a, b) => (a.token < b.token ? -1 : 1));
-    const shared = decodeSharedLimit(values.get(sharedLimitKey(name))?.value);
-    // During a change of the limit, the larger one applies.
-    const limits = contenders.flatMap(({ key }) => (decodeLimit(values.get(key)!.value) ?? shared)?.permits ?? []);
-    return toLockState(kind, name, contenders, limits.length === 0 ? undefined : Math.max(...limits));
-  });
-}
-
-/** Splits contenders, sorted by create revision, into holders and waiters. */
-function toLockState(
-  kind: LockKey["kind"],
+/** Reads the locks of one name. If it has more than `maxKeys` keys, the leases show the remaining contenders. */
+export async function readLock(
+  client: Client,
   name: string,
-  line: readonly Contender[],
-  stored: number | undefined,
-): LockState {
-  const permits = kind === "semaphore" ? stored : undefined;
-  const firstWriter = line.findIndex(({ wants }) => wants === "write");
-  const readers = firstWriter === -1 ? line.length : firstWriter;
-  const held = kind === "semaphore" ? (permits ?? 1) : kind === "sharedLock" ? Math.max(1, readers) : 1;
-  const isElection = kind === "lock" && line.some(({ value }) => value !== undefined);
-  // One candidate is enough: a leader can proclaim any value, and that of a singleton in an older SDK is a mutex's.
-  const job = line.find((contender) => contender.job !== undefined)?.job;
+  options: { readonly maxKeys: number; readonly signal: AbortSignal | undefined },
+): Promise<NameRead> {
+  const { signal } = options;
+  const { keys, isTruncated } = await listBelow(client, queuePrefix(name), options);
+  const flat = isFlatLock(name)
+    ? await listKeyLeases(client, name, { limit: 1, signal }).catch(ignoreDenial)
+    : undefined;
+  const listed = [...keys, ...(flat?.keys ?? [])].filter((info) => isCandidate(name, info));
+  const byLease = isTruncated ? await scanLeases(client, signal).catch(ignoreDenial) : undefined;
+  const candidates = [...listed.map(({ keyBytes }) => keyBytes), ...(byLease?.candidates.get(name) ?? [])];
+  const hasSharedLimit = keys.some(({ key }) => key === sharedLimitKey(name));
+  const shared = hasSharedLimit ? await client.kv.get(sharedLimitKey(name), { codec: bytesCodec, signal }) : undefined;
   return {
-    kind: job ?? (isElection ? "election" : kind),
-    name,
-    permits,
-    holders: line.slice(0, held),
-    waiters: line.slice(held),
+    locks: await readLines(client, new Map([[name, candidates]]), signal),
+    isTruncated: isTruncated && (byLease === undefined || byLease.isTruncated || byLease.denial !== undefined),
+    keys,
+    sharedPermits: decodeSharedLimit(shared?.value)?.permits,
   };
 }
 
-const decoder = new TextDecoder();
+const isCandidate = (name: string, info: KeyWithLease): boolean =>
+  info.key === name ? classifyKey(name, info.leaseId)?.kind === "flatLock" : kindOf(name, info) !== undefined;
 
-function toContender(entry: Found, { value, createRevision }: KeyValue<Uint8Array>): Contender {
-  const text = decoder.decode(value);
-  const info = parseHolder(text);
-  const isProclaimed = entry.kind === "lock" && entry.key !== entry.name && info === undefined && text !== "";
-  const shown = isProclaimed ? text.slice(0, maxValueLength) : undefined;
-  return { ...entry, token: createRevision, info, job: jobOf(text), service: info?.service, value: shown };
+function parentsOf(key: string): readonly string[] {
+  const parent = key.slice(0, Math.max(0, key.lastIndexOf("/")));
+  return [parent, parent.slice(0, Math.max(0, parent.lastIndexOf("/")))].filter((name) => name !== "");
 }
 
-async function readAll(
+function add(candidates: Map<string, Key[]>, name: string, key: Key): void {
+  if (candidates.has(name)) candidates.get(name)!.push(key);
+  else candidates.set(name, [key]);
+}
+
+async function scanLeases(
   client: Client,
-  keys: readonly string[],
-  signal: AbortSignal,
-): Promise<ReadonlyMap<string, KeyValue<Uint8Array>>> {
-  const found = new Map<string, KeyValue<Uint8Array>>();
-  for (let start = 0; start < keys.length; start += readsPerTxn) {
-    const reads = keys.slice(start, start + readsPerTxn).map((key) => op.get(key, { codec: bytesCodec }));
-    const { responses } = await client
-      .txn()
-      .then(...reads)
-      .commit({ signal });
-    for (const kv of responses) if (kv !== undefined) found.set(kv.key, kv);
-  }
-  return found;
+  signal: AbortSignal | undefined,
+): Promise<Omit<LeaseScan, "locks"> & { readonly candidates: Candidates }> {
+  const ids = await client.lease.list({ signal });
+  const candidates = new Map<string, Key[]>();
+  const leases = new Map<bigint, LeaseInfo>();
+  let denial: Error | undefined;
+  await mapConcurrently(ids.slice(0, maxLeases), maxConcurrentRequests, async (id) => {
+    const lease = await client.lease.timeToLive(id, { keys: true, signal }).catch((error: Error) => {
+      ignoreDenial(error);
+      denial = error;
+    });
+    if (lease === undefined) return;
+    leases.set(id, { ...lease, keys: [] });
+    for (const key of lease.keys) {
+      const found = classifyKey(key, id);
+      if (found !== undefined && lockKinds.includes(found.kind)) add(candidates, found.name, key);
+    }
+  });
+  return { candidates, leases, denial, isTruncated: ids.length > maxLeases };
 }
+
+/**
+ * A contender whose key another client has overwritten keeps its place, but no lease leads to it. Returns all candidates
+ * of the names that have a few more keys than their leases show.
+ */
+async function findOverwritten(
+  client: Client,
+  known: Candidates,
+  signal: AbortSignal | undefined,
+): Promise<Candidates> {
+  const relisted = new Map<string, readonly Key[]>();
+  await mapConcurrently(inBatches([...known.keys()]), maxConcurrentRequests, async (names) => {
+    const read = client.txn().then(...names.map((name) => op.count({ prefix: queuePrefix(name) })));
+    const counts = (await read.commit({ signal }).catch(ignoreDenial))?.responses ?? [];
+    for (const [index, count] of counts.entries()) {
+      const name = names[index]!;
+      if (count <= known.get(name)!.length || count > maxKeysRelisted) continue;
+      const { keys } = await listKeyLeases(client, { prefix: queuePrefix(name) }, { limit: maxKeysRelisted, signal });
+      const listed = keys.filter((info) => isCandidate(name, info)).map(({ keyBytes }) => keyBytes);
+      relisted.set(name, [...known.get(name)!, ...listed]);
+    }
+  });
+  return relisted;
+}
+
+/** Reads the candidates again, with their values. One may have been deleted or replaced since it was found. */
+async function readLines(
+  client: Client,
+  candidates: Candidates,
+  signal: AbortSignal | undefined,
+): Promise<readonly LockLine[]> {
+  const wanted = [...candidates].flatMap(([name, keys]) => keys.map((key) => ({ name, key })));
+  const values = await readValues(
+    client,
+    wanted.map(({ key }) => key),
+    signal,
+  );
+  const found = wanted.flatMap(({ name }, index) => (values[index] === undefined ? [] : [{ name, kv: values[index] }]));
+  const needsShared = ({ name, kv }: (typeof found)[number]): boolean => {
+    const entry = toLockEntry(name, kv);
+    return entry?.kind === "permit" && entry.permits === undefined;
+  };
+  const semaphores = [...new Set(found.filter(needsShared).map(({ name }) => name))];
+  const limits = await readValues(client, semaphores.map(sharedLimitKey), signal);
+  const shared = new Map(semaphores.map((name, index) => [name, decodeSharedLimit(limits[index]?.value)?.permits]));
+  return [...Map.groupBy(found, ({ name }) => name)].flatMap(([name, group]) => {
+    // A key can have been found in two ways.
+    const distinct = new Map(group.map(({ kv }) => [`${kv.createRevision} ${kv.key}`, kv]));
+    return toLockLines(
+      name,
+      [...distinct.values()].flatMap((kv) => toLockEntry(name, kv, shared.get(name)) ?? []),
+    );
+  });
+}
+
+async function readValues(
+  client: Client,
+  keys: readonly Key[],
+  signal: AbortSignal | undefined,
+): Promise<readonly (KeyValue<Uint8Array> | undefined)[]> {
+  const values: (KeyValue<Uint8Array> | undefined)[] = [];
+  for (const batch of inBatches(keys)) {
+    const read = client.txn().then(...batch.map((key) => op.get(key, { codec: bytesCodec })));
+    values.push(...(await read.commit({ signal })).responses);
+  }
+  return values;
+}
+
+const inBatches = <T>(items: readonly T[]): readonly (readonly T[])[] =>
+  Array.from({ length: Math.ceil(items.length / readsPerTxn) }, (_, index) =>
+    items.slice(index * readsPerTxn, (index + 1) * readsPerTxn),
+  );

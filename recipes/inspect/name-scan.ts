@@ -1,11 +1,12 @@
 // Finds the names of queues and of sets of shards. The store has no index of them, so their keys are found by a bounded scan.
 
-import { classifyKey } from "../../recipes/internal.ts";
-import { configReportInfix } from "../../recipes/registry/records/config-report.ts";
 import type { Client } from "../../sdk/index.ts";
-import { type ByteString, byteStringFrom, bytesOf, endOfPrefix } from "../../server/lib/byte-string.ts";
+import { keyIdentity } from "../../sdk/internal.ts";
+import { configReportInfix } from "../registry/records/config-report.ts";
+import { classifyKey } from "./key-classifier.ts";
+import { afterDirectory, restOf } from "./scan-range.ts";
 
-export const maxNames = 200;
+export const maxScannedNames = 200;
 const pageSize = 500;
 const maxPages = 200;
 /** Pages that may lie within one prefix before the rest of it is skipped, so that bulk data does not hide queues. */
@@ -39,14 +40,11 @@ export class NameScan {
   }
 
   async read(prefix: string): Promise<void> {
-    const start = byteStringFrom(Buffer.from(prefix));
-    const end = endOfPrefix(start);
-    for (let from = start || "\0"; from.startsWith(start);) {
-      if (this.#pages++ >= maxPages || this.names.size > maxNames) {
+    for (let range = restOf(prefix, ""); range !== undefined;) {
+      if (this.#pages++ >= maxPages || this.names.size > maxScannedNames) {
         this.isTruncated = true;
         return;
       }
-      const range = end === undefined ? { from: bytesOf(from) } : { from: bytesOf(from), to: bytesOf(end) };
       const page = await this.#client.kv.keys(range, { limit: pageSize, signal: this.#signal });
       for (const { key } of page) {
         if (key.includes(configReportInfix)) this.configReports.push(key);
@@ -56,15 +54,15 @@ export class NameScan {
         if (found?.kind === "shards") this.shardNames.add(found.name);
       }
       if (page.length < pageSize) return;
-      from = this.#after(byteStringFrom(page[0]!.keyBytes), byteStringFrom(page.at(-1)!.keyBytes));
+      range = restOf(prefix, this.#after(keyIdentity(page[0]!.keyBytes), keyIdentity(page.at(-1)!.keyBytes)));
     }
   }
 
   /** Returns where to continue after a full page. */
-  #after(first: ByteString, last: ByteString): ByteString {
+  #after(first: string, last: string): string {
     const [, state, ready] = backlogForm.exec(last) ?? [];
     const backlog = state ?? ready;
-    if (backlog !== undefined) return endOfPrefix(backlog)!;
+    if (backlog !== undefined) return afterDirectory(backlog);
     let length = 0;
     while (length < first.length && first[length] === last[length]) length += 1;
     const common = first.slice(0, first.slice(0, length).lastIndexOf("/") + 1);
@@ -72,6 +70,6 @@ export class NameScan {
     this.#pagesByPrefix.set(common, pages);
     if (common.length <= 1 || pages < maxPagesPerPrefix) return `${last}\0`;
     this.isTruncated = true;
-    return endOfPrefix(common)!;
+    return afterDirectory(common);
   }
 }

@@ -4,10 +4,10 @@ import type { CallOptions, Client } from "../../sdk/index.ts";
 import { checkOptions } from "../../sdk/internal/options.ts";
 import type { RecipeOptions } from "../options.ts";
 import type { Claim } from "../ownership/acquire.ts";
-import { describeHolder, type LockContender } from "../ownership/contenders.ts";
+import { describeHolder, type LockContender, toLockContender } from "../ownership/contenders.ts";
 import { waiterSpecOf } from "../ownership/lock-kinds.ts";
+import { readLockState } from "../ownership/lock-state.ts";
 import { type Sessions, sessionsOf } from "../session/session-source.ts";
-import { contenderOf, readLockState } from "../ownership/lock-state.ts";
 import { Lockable } from "./lockable.ts";
 
 /** Options of {@link Mutex}, {@link ReadWriteLock} and the recipes that are built on locks. */
@@ -58,7 +58,7 @@ export class Mutex extends Lockable {
     readonly waiters: readonly LockContender[];
   }> {
     const { revision, holders, waiters } = await readLockState(this.#sessions.client, this.name, options);
-    return { revision, holder: holders[0]?.contender, waiters: waiters.map(contenderOf) };
+    return { revision, holder: holders[0] && toLockContender(holders[0]), waiters: waiters.map(toLockContender) };
   }
 
   /** @internal */

@@ -6,11 +6,17 @@
 import type { CallOptions, Client } from "../../sdk/index.ts";
 import { checkOptions } from "../../sdk/internal/options.ts";
 import type { Claim } from "../ownership/acquire.ts";
-import { checkedName, describeHolder, type LockContender, uniquePart } from "../ownership/contenders.ts";
+import {
+  checkedName,
+  describeHolder,
+  type LockContender,
+  toLockContender,
+  uniquePart,
+} from "../ownership/contenders.ts";
 import { exclusiveQueue, otherKindsOf, type Side } from "../ownership/lock-kinds.ts";
+import { readLockState } from "../ownership/lock-state.ts";
 import type { WaiterSpec } from "../ownership/waiter-spec.ts";
 import { type Sessions, sessionsOf } from "../session/session-source.ts";
-import { readLockState } from "../ownership/lock-state.ts";
 import { Lockable } from "./lockable.ts";
 import type { LockOptions } from "./mutex.ts";
 
@@ -57,8 +63,8 @@ export class ReadWriteLock {
     readonly waiters: readonly (LockContender & { readonly mode: "read" | "write" })[];
   }> {
     const { revision, holders, waiters } = await readLockState(this.#client, this.name, options);
-    const withMode = ({ kind, contender }: (typeof waiters)[number]) =>
-      ({ ...contender, mode: kind === "read" ? "read" : "write" }) as const;
+    const withMode = (entry: (typeof waiters)[number]) =>
+      ({ ...toLockContender(entry), mode: entry.kind === "read" ? "read" : "write" }) as const;
     const held = holders.map(withMode);
     const readers = held.filter(({ mode }) => mode === "read");
     return { revision, readers, writer: held.find(({ mode }) => mode === "write"), waiters: waiters.map(withMode) };

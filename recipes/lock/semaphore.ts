@@ -17,16 +17,22 @@ import {
 import { checkOptions } from "../../sdk/internal/options.ts";
 import type { WaitDeadline } from "../internal/waiting.ts";
 import type { Claim } from "../ownership/acquire.ts";
-import { describeHolder, type LockContender, uniquePart } from "../ownership/contenders.ts";
+import { describeHolder, type LockContender, toLockContender, uniquePart } from "../ownership/contenders.ts";
 import { isPermit, otherKindsOf, permitsPrefix } from "../ownership/lock-kinds.ts";
+import { readLockState } from "../ownership/lock-state.ts";
+import {
+  areCompatible,
+  decodeLimit,
+  decodeSharedLimit,
+  type PermitLimit,
+  sharedLimitKey,
+} from "../ownership/permit-limit.ts";
 import { readOldest } from "../ownership/queue-entry.ts";
 import { retryInSession } from "../ownership/session-retry.ts";
 import type { Session } from "../session/session.ts";
 import { type Sessions, sessionsOf } from "../session/session-source.ts";
-import { contenderOf, readLockState } from "../ownership/lock-state.ts";
 import { Lockable } from "./lockable.ts";
 import type { LockOptions } from "./mutex.ts";
-import { areCompatible, decodeLimit, decodeSharedLimit, type PermitLimit, sharedLimitKey } from "../ownership/permit-limit.ts";
 
 /** Options of {@link Semaphore}. */
 export interface SemaphoreOptions extends LockOptions {
@@ -95,7 +101,7 @@ export class Semaphore extends Lockable {
   }> {
     const { permits } = this;
     const { revision, holders, waiters } = await readLockState(this.#sessions.client, this.name, options, permits);
-    return { revision, permits, holders: holders.map(contenderOf), waiters: waiters.map(contenderOf) };
+    return { revision, permits, holders: holders.map(toLockContender), waiters: waiters.map(toLockContender) };
   }
 
   /** @internal */

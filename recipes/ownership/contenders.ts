@@ -111,11 +111,11 @@ export const toContender = (kv: KeyValue): Contender => ({
 const decoder = new TextDecoder();
 
 /** Decodes invalid UTF-8 as U+FFFD, so that one binary value from another client does not make a whole read fail. */
-export const lenientText: Codec<string> = {
+export const lenientText = {
   name: "text",
-  encode: (value) => new TextEncoder().encode(value),
-  decode: (stored) => decoder.decode(stored),
-};
+  encode: (value: string): Uint8Array => new TextEncoder().encode(value),
+  decode: (stored: Uint8Array): string => decoder.decode(stored),
+} satisfies Codec<string>;
 
 /** A holder of a lock, or a waiter. */
 export interface LockContender {
@@ -139,7 +139,9 @@ export interface LockContender {
     | undefined;
 }
 
-export const toLockContender = ({ value, ...rest }: Contender): LockContender => ({
-  ...rest,
+export const toLockContender = ({ key, leaseId, token, value }: Contender): LockContender => ({
+  key,
+  leaseId,
+  token,
   info: parseHolder(value),
 });

@@ -1,42 +1,58 @@
-// Lists the holders and waiters of a lock. They may be of another kind than the lock that asks, as during a deploy.
+// Decides who holds a lock and who waits. The `inspect` methods of the recipes and every tool use this one rule.
+// Contenders may be of another kind than the lock that asks, as during a deploy.
 
 import type { CallOptions, Client } from "../../sdk/index.ts";
-import { type LockContender, toContender, toLockContender } from "../ownership/contenders.ts";
-import { kindOf, type LockKind, listContenders } from "../ownership/lock-kinds.ts";
+import { type Contender, toContender } from "./contenders.ts";
+import { kindOf, type LockKind, listContenders } from "./lock-kinds.ts";
 import { decodeLimit } from "./permit-limit.ts";
 
-interface Entry {
+/** What a contender asks for. */
+export interface Demand {
   readonly kind: LockKind;
-  readonly contender: LockContender;
+  /** The limit of a semaphore's contender, if it is known. Limits differ during a rolling deploy. */
+  readonly permits: number | undefined;
 }
 
-/** The contenders of one name at one revision, in the order of their arrival. All holders are of one kind. */
-interface LockState {
-  readonly revision: bigint;
-  readonly holders: readonly Entry[];
-  readonly waiters: readonly Entry[];
+/** Both lists are in the order of arrival. All holders are of one kind. */
+export interface Line<T> {
+  readonly holders: readonly T[];
+  readonly waiters: readonly T[];
 }
 
-/** `permits` applies to the contenders of a semaphore whose keys hold no limit. */
+/**
+ * Splits the contenders of one name, oldest first. A contender holds the lock if all earlier ones are of its own kind,
+ * and fewer than its own limit. So a permit with a higher limit can be held behind one that waits.
+ */
+export function splitLine<T extends Demand>(line: readonly T[]): Line<T> {
+  const holders: T[] = [];
+  const waiters: T[] = [];
+  let isOneKind = true;
+  for (const [ahead, contender] of line.entries()) {
+    isOneKind &&= contender.kind === line[0]!.kind;
+    (isOneKind && ahead < capacityOf(contender) ? holders : waiters).push(contender);
+  }
+  return { holders, waiters };
+}
+
+const capacityOf = ({ kind, permits }: Demand): number => (kind === "read" ? Number.POSITIVE_INFINITY : (permits ?? 1));
+
+/** `otherPermits` applies to a contender of a semaphore whose value has no limit. */
+export const demandOf = (kind: LockKind, value: Uint8Array, otherPermits: number | undefined): Demand => ({
+  kind,
+  permits: kind === "permit" ? (decodeLimit(value)?.permits ?? otherPermits) : undefined,
+});
+
+/** Reads the holders and waiters of one name at one revision. */
 export async function readLockState(
   client: Client,
   name: string,
   options: CallOptions,
-  permits = 1,
-): Promise<LockState> {
+  otherPermits?: number,
+): Promise<Line<Contender & Demand> & { readonly revision: bigint }> {
   const { revision, items } = await listContenders(client, name, options);
-  const holders: Entry[] = [];
-  const waiters: Entry[] = [];
-  const kinds = new Set<LockKind>();
-  for (const kv of items) {
-    const kind = kindOf(name, kv)!;
-    kinds.add(kind);
-    // The limits of a semaphore's contenders differ during a rolling deploy.
-    const capacity = kind === "permit" ? (decodeLimit(Buffer.from(kv.value))?.permits ?? permits) : 1;
-    const hasRoom = kind === "read" || holders.length + waiters.length < capacity;
-    (kinds.size === 1 && hasRoom ? holders : waiters).push({ kind, contender: toLockContender(toContender(kv)) });
-  }
-  return { revision, holders, waiters };
+  const line = items.map((kv) => ({
+    ...demandOf(kindOf(name, kv)!, Buffer.from(kv.value), otherPermits),
+    ...toContender(kv),
+  }));
+  return { revision, ...splitLine(line) };
 }
-
-export const contenderOf = ({ contender }: Entry): LockContender => contender;

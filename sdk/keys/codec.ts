@@ -3,7 +3,7 @@
 import { CodecError } from "../errors.ts";
 import { checkJsonDepth } from "../internal/json-fields.ts";
 import { isPromiseLike } from "../internal/maybe-promise.ts";
-import { encodeText, isWellFormed } from "./keys.ts";
+import { encodeText } from "./keys.ts";
 
 /**
  * Converts values to bytes and back. `decode` may return a promise, for asynchronous schemas. The SDK wraps errors from
@@ -28,7 +28,7 @@ export const stringCodec: Codec<string> = {
     // JavaScript callers are not type-checked.
     if (typeof value !== "string") throw new TypeError("expected a string; pass another codec for other values");
     // A lone surrogate would be stored as U+FFFD and would not round-trip.
-    if (!isWellFormed(value))
+    if (!value.isWellFormed())
       throw new TypeError("the string contains a lone surrogate and cannot be encoded as UTF-8");
     return encodeText(value);
   },

@@ -1,6 +1,6 @@
 // Runs the health checker of persistent instances. The registry server may start before the cluster is reachable or
 // its user has permission, so a failed start is retried.
-import { type HealthChecker, Registry } from "../../recipes/index.ts";
+import { type HealthChecker, Registry } from "../../recipes/internal.ts";
 import type { Client } from "../../sdk/index.ts";
 import type { Clock } from "../../server/lib/clock.ts";
 import type { Logger } from "../../server/lib/logger.ts";

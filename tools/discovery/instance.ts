@@ -1,8 +1,12 @@
 // A service instance as exposed through DNS, HTTP and xDS. These fields of its registration metadata have special meaning:
 //   { "tags": ["v2", "canary"], "ports": { "grpc": 8443, "metrics": 9100 }, "zone": "eu-1" }
-import type { CheckState, ServiceInstance } from "../../recipes/index.ts";
-import type { MergedInstance } from "../../recipes/internal.ts";
-import { warningWeightAnnotation, warningWeightOf } from "../../recipes/registry/records/check-options.ts";
+import {
+  type CheckState,
+  type MergedInstance,
+  type ServiceInstance,
+  warningWeightAnnotation,
+  warningWeightOf,
+} from "../../recipes/internal.ts";
 import { fieldsOf, parseFields } from "../../server/lib/json-fields.ts";
 
 export interface Instance {

@@ -1,7 +1,6 @@
 // An in-memory view of all services, shared by the DNS, HTTP and xDS servers. It keeps serving during an outage and
 // reports its staleness.
-import { type Catalog, type CatalogChange, Registry } from "../../recipes/index.ts";
-import type { MergedInstance } from "../../recipes/internal.ts";
+import { type Catalog, type CatalogChange, type MergedInstance, Registry } from "../../recipes/internal.ts";
 import { AuthError, type Client } from "../../sdk/index.ts";
 import type { Clock, Timer } from "../../server/lib/clock.ts";
 import type { Logger } from "../../server/lib/logger.ts";

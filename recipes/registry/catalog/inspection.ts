@@ -1,7 +1,7 @@
 // A one-time read of a service's stored instances and their leases.
 
 import { bytesCodec, type CallOptions, type Client } from "../../../sdk/index.ts";
-import type { LeaseInfo } from "../../../sdk/internal.ts";
+import { readLeases } from "../../internal/read-leases.ts";
 import { readFromCluster } from "../../internal/waiting.ts";
 import { checkedService, instancePrefix } from "../records/endpoint-record.ts";
 import { type RegistryEntry, toEntry } from "../records/registry-entry.ts";
@@ -36,7 +36,7 @@ export async function inspectLeasedInstances(
   checkedService(service);
   return readFromCluster(client, `the instances of ${service}`, options, async (signal) => {
     const instances = await readInstances(client, service, signal);
-    const leases = await leasesOf(client, new Set(instances.map(({ leaseId }) => leaseId)), signal);
+    const leases = await readLeases(client, instances, signal);
     return instances.flatMap((instance) => {
       const lease = leases.get(instance.leaseId);
       // The lease expired after the keys were read, which ends any registration but a persistent one.
@@ -56,24 +56,4 @@ async function readInstances(
     .map((kv) => toEntry(client, kv))
     .filter((entry): entry is RegistryEntry => entry?.service === service);
   return membersOf(client, service, entries).map((member) => toServiceInstance(client, member));
-}
-
-/** Maximum number of concurrent lease lookups. */
-const maxCalls = 32;
-
-async function leasesOf(
-  client: Client,
-  leaseIds: ReadonlySet<bigint>,
-  signal: AbortSignal,
-): Promise<ReadonlyMap<bigint, LeaseInfo>> {
-  const found = new Map<bigint, LeaseInfo>();
-  const open = [...leaseIds].filter((id) => id !== 0n);
-  const lookUp = async (): Promise<void> => {
-    for (let id = open.pop(); id !== undefined; id = open.pop()) {
-      const lease = await client.lease.timeToLive(id, { signal });
-      if (lease !== undefined) found.set(id, lease);
-    }
-  };
-  await Promise.all(Array.from({ length: maxCalls }, lookUp));
-  return found;
 }

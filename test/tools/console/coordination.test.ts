@@ -3,15 +3,16 @@ import assert from "node:assert/strict";
 import { once } from "node:events";
 import { test } from "node:test";
 import { Election, Mutex, Queue, ReadWriteLock, Semaphore, startShards } from "../../../recipes/index.ts";
+import { findLocksBelow } from "../../../recipes/inspect/lock-scan.ts";
+import { parseQueueKey } from "../../../recipes/inspect/name-scan.ts";
 import { classifyKey } from "../../../recipes/internal.ts";
 import { type Client, connect } from "../../../sdk/index.ts";
 import { startTestServer } from "../../../server/testing/index.ts";
-import { scanName, scanPrefixes } from "../../../recipes/inspect/lock-scan.ts";
+import { scanName } from "../../../tools/console/live/lock-scan.ts";
 import { LockView } from "../../../tools/console/live/lock-view.ts";
 import { scanQueues } from "../../../tools/console/live/queue-scan.ts";
 import type { ContenderInfo, Coordination, LockDetail } from "../../../tools/console/shared/coordination.ts";
 import type { LeasePage } from "../../../tools/console/shared/leases.ts";
-import { parseQueueKey } from "../../../recipes/inspect/name-scan.ts";
 import { lenientLiveness } from "../../sdk/harness.ts";
 import { testEachStore } from "../../support/each-store.ts";
 import { fill } from "../../support/fill.ts";
@@ -135,7 +136,7 @@ testEachStore("scans seek past the keys of shards", async ({ endpoint }) => {
   await fill(client, "a//shards/owners/", 20_001);
   await new Mutex(client, "a", { session: { ttl: "5m" } }).acquire();
   for (const prefix of ["", "a/"]) {
-    const { locks, isTruncated } = await scanPrefixes(client, [prefix], signal);
+    const { locks, isTruncated } = await findLocksBelow(client, [prefix], { maxKeys: 20_000, signal });
     assert.deepEqual([locks.map(({ name }) => name), isTruncated], [["a"], false]);
   }
   assert.equal((await scanName(client, "a", signal)).length, 1);

@@ -13,10 +13,10 @@ import {
   startShards,
   Topic,
 } from "../../../recipes/index.ts";
+import { identify } from "../../../recipes/inspect/identify.ts";
 import { classifyKey } from "../../../recipes/internal.ts";
 import type { Client } from "../../../sdk/index.ts";
 import { useOf } from "../../../tools/console/leases/key-use.ts";
-import { identify } from "../../../tools/diagnostics/explain/names.ts";
 import { simulate } from "../../support/simulation.ts";
 
 type Write = (client: Client, name: string) => Promise<unknown>;

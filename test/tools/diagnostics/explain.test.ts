@@ -373,10 +373,23 @@ testEachStore("counts the instances beyond the listing limit", async (server) =>
 
 testEachStore("a truncated listing is not reported as a free lock or a vacant election", async ({ endpoint }) => {
   await using client = await connect({ endpoints: endpoint, ...lenientLiveness });
-  await new Mutex(client, "orders", { session: { ttl: "5m" } }).acquire();
+  const { id: leaseId } = await client.lease.grant({ ttl: "5m" });
+  for (const key of [`orders/${leaseId.toString(16)}`, "secret"]) await client.kv.put(key, "", { leaseId });
   await fill(client, "orders/!", 100_000);
+  // The leases lead to the holder, but only for a user who may read them.
+  assert.deepEqual(codes(await explain(client, "lock", "orders")).slice(0, 1), ["lock.held"]);
+  const { users, roles } = client.auth;
+  await users.add("root", "secret");
+  await users.grantRole("root", "root");
+  await users.add("ann", "secret");
+  await roles.add("orders");
+  await roles.grantPermission("orders", "read", { prefix: "orders/" });
+  await users.grantRole("ann", "orders");
+  await client.auth.enable();
+  const credentials = { username: "ann", password: "secret" };
+  await using ann = await connect({ endpoints: endpoint, credentials, ...lenientLiveness });
   for (const kind of ["lock", "election"] as const) {
-    const found = codes(await explain(client, kind, "orders"));
+    const found = codes(await explain(ann, kind, "orders"));
     assert.deepEqual([found.includes("name.truncated"), found.includes(`${kind}.none`)], [true, false]);
   }
 });

@@ -3,7 +3,8 @@ import assert from "node:assert/strict";
 import { once as nextEvent } from "node:events";
 import { test } from "node:test";
 import { Mutex, type ScheduleContext, startSchedule } from "../../../recipes/index.ts";
-import { checkSchedules } from "../../../tools/diagnostics/doctor/schedules.ts";
+import { findSchedules } from "../../../recipes/internal.ts";
+import { checkSchedule } from "../../../tools/diagnostics/doctor/schedules.ts";
 import { runDoctor } from "../../../tools/diagnostics/index.ts";
 import { eachTarget } from "../../recipes/support.ts";
 import { waitFor } from "../../support/wait.ts";
@@ -35,7 +36,8 @@ eachTarget((world) => {
     );
     await limited.close();
     const findingsAfter = async (minutes: number) =>
-      (await checkSchedules(client, Date.now() + minutes * 60_000, {})).findings
+      (await findSchedules(client, new AbortController().signal)).schedules
+        .flatMap((schedule) => checkSchedule(schedule, Date.now() + minutes * 60_000))
         .map(({ code, values }) => `${code} ${String(values["name"]).slice(prefix.length)}`)
         .sort();
     assert.deepEqual(await findingsAfter(0), []);

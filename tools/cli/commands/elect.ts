@@ -1,7 +1,7 @@
 // `elect`: campaigns in an election and holds leadership until interrupted. With -l, observes the leader instead.
 
 import { RangeRequest } from "../../../proto/gen/etcdserverpb/rpc.ts";
-import { Election, openSession } from "../../../recipes/index.ts";
+import { Election, openSession } from "../../../recipes/internal.ts";
 import { rpcMethods } from "../../../sdk/internal.ts";
 import type { Command } from "../client/command.ts";
 import { flag } from "../client/command-description.ts";

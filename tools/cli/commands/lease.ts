@@ -1,9 +1,9 @@
 // `lease grant|revoke|timetolive|list|keep-alive`.
 
+import { checkLeaseNamespace } from "../../../recipes/internal.ts";
 import { sleep, systemClock } from "../../../sdk/internal/clock.ts";
 import { rpcMethods } from "../../../sdk/internal.ts";
 import { leaseId } from "../../../server/lib/go-text.ts";
-import { checkLeaseNamespace } from "../../../recipes/inspect/key-leases.ts";
 import type { Command } from "../client/command.ts";
 import { flag } from "../client/command-description.ts";
 import { badArguments, CommandError, exitStatus } from "../client/command-error.ts";

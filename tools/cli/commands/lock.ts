@@ -1,7 +1,7 @@
 // `lock`: holds a lock until interrupted, or while a command runs.
 
 import { RangeRequest } from "../../../proto/gen/etcdserverpb/rpc.ts";
-import { type HeldLock, Mutex, openSession } from "../../../recipes/index.ts";
+import { type HeldLock, Mutex, openSession } from "../../../recipes/internal.ts";
 import { rpcMethods } from "../../../sdk/internal.ts";
 import type { Command } from "../client/command.ts";
 import { flag } from "../client/command-description.ts";

@@ -1,8 +1,6 @@
 // `queue retry`: requeues the dead letters of a queue.
 
-import { Queue } from "../../../recipes/index.ts";
-import { retryRead, waitForCluster } from "../../../recipes/internal/waiting.ts";
-import { StoredLayout } from "../../../recipes/queue/stored-layout.ts";
+import { Queue, retryRead, StoredLayout, waitForCluster } from "../../../recipes/internal.ts";
 import type { CallOptions, Client } from "../../../sdk/index.ts";
 import type { Command } from "../client/command.ts";
 import { CommandError } from "../client/command-error.ts";

@@ -216,9 +216,9 @@ function checkRequirements(flags: FlagValues): void {
 async function readChecker(flags: FlagValues): Promise<CheckerSettings | undefined> {
   if (flags.list("check-allow").length === 0) return undefined;
   const allow = flags.list("check-allow").filter((rule) => rule !== "none");
-  const { ProbeAllowList } = await import("../../../recipes/internal.ts");
+  const { checkAllowRules } = await import("../../discovery/allow-rules.ts");
   try {
-    new ProbeAllowList(allow);
+    checkAllowRules(allow);
   } catch (error) {
     throw badArguments(`invalid --check-allow: ${(error as Error).message}`);
   }

@@ -1,9 +1,14 @@
 // `service list|show|register`: queries the service registry and registers instances. The commands for operators are
 // in `service/manage.ts`.
 
-import { type RegisterOptions, type Registration, Registry } from "../../../recipes/index.ts";
-import { inspectLeasedInstances } from "../../../recipes/internal.ts";
-import { checkedService, describeAbsence } from "../../../recipes/registry/records/endpoint-record.ts";
+import {
+  checkedService,
+  describeAbsence,
+  inspectLeasedInstances,
+  type RegisterOptions,
+  type Registration,
+  Registry,
+} from "../../../recipes/internal.ts";
 import type { Client } from "../../../sdk/index.ts";
 import { sleep } from "../../../sdk/internal/clock.ts";
 import { minSessionTtlMs } from "../../../sdk/internal/ttl.ts";

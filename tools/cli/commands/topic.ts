@@ -1,7 +1,6 @@
 // `topic skip`: moves a named reader past the messages at which it has stopped.
 
-import { waitForCluster } from "../../../recipes/internal/waiting.ts";
-import { skipMessages } from "../../../recipes/topic/topic-position.ts";
+import { skipMessages, waitForCluster } from "../../../recipes/internal.ts";
 import type { Command } from "../client/command.ts";
 import { flag } from "../client/command-description.ts";
 import { badArguments } from "../client/command-error.ts";
@@ -13,7 +12,6 @@ export const commands: readonly Command[] = [
     name: "topic skip",
     usage: "<topic> <reader>",
     summary: "Moves a named reader past the messages that have expired, or past one message",
-    isExperimental: true,
     details:
       "The reader's error gives this command. The reader continues when it is started or asked for a message again. " +
       "No other message is skipped, so the command can be run twice.",

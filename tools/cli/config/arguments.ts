@@ -1,7 +1,6 @@
 // Arguments, flags and errors that the `config` commands share.
 
-import { ConfigError } from "../../../recipes/index.ts";
-import { encryptionKeysVariable, splitKeys } from "../../../recipes/internal.ts";
+import { ConfigError, encryptionKeysVariable, splitKeys } from "../../../recipes/internal.ts";
 import { AuthError, InvalidArgumentError, QuorateError } from "../../../sdk/index.ts";
 import type { Command } from "../client/command.ts";
 import { flag } from "../client/command-description.ts";

@@ -3,15 +3,17 @@
 import { existsSync } from "node:fs";
 import { isDeepStrictEqual } from "node:util";
 import {
+  alwaysRequired,
   type Config,
   ConfigError,
   type ConfigSource,
   type ConfigTree,
   clusterSource,
   type HealthCheck,
+  loadConfigWithBackoff,
   releaseSource,
-} from "../../../recipes/index.ts";
-import { alwaysRequired, loadConfigWithBackoff, withoutSurvivor } from "../../../recipes/internal.ts";
+  withoutSurvivor,
+} from "../../../recipes/internal.ts";
 import type { Client, Logger, StandardSchema } from "../../../sdk/index.ts";
 import type { Command } from "../client/command.ts";
 import { flag } from "../client/command-description.ts";

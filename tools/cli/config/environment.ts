@@ -1,7 +1,5 @@
 // Converts configuration values to environment variables for `config exec`. The names are those that `envSource` reads.
-import { isTree, pathText } from "../../../recipes/config/config-tree.ts";
-import { fold, variableName } from "../../../recipes/config/config-variables.ts";
-import type { ConfigTree } from "../../../recipes/index.ts";
+import { type ConfigTree, fold, isTree, pathText, variableName } from "../../../recipes/internal.ts";
 import { CommandError, exitStatus } from "../client/command-error.ts";
 
 /** Linux's limit for one `NAME=value` string, including its terminator (MAX_ARG_STRLEN). */

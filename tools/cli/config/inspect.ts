@@ -1,15 +1,20 @@
 // `config list|get|diff|history|status`: the commands that only read releases.
 
-import { masked, valueAt } from "../../../recipes/config/config-tree.ts";
-import { formatYaml } from "../../../recipes/config/yaml.ts";
 import {
   type ConfigIssue,
   ConfigReleases,
   type ConfigTree,
+  findQuotedPath,
+  formatYaml,
   listConfigs,
+  masked,
+  maxYamlBytes,
+  parseConfigDocument,
+  pathText,
   type ReleaseDiff,
-} from "../../../recipes/index.ts";
-import { findQuotedPath, maxYamlBytes, parseConfigDocument, pathText, requirePath } from "../../../recipes/internal.ts";
+  requirePath,
+  valueAt,
+} from "../../../recipes/internal.ts";
 import { shellQuotePositional } from "../../../server/lib/shell-quote.ts";
 import type { Command } from "../client/command.ts";
 import { flag } from "../client/command-description.ts";

@@ -1,5 +1,5 @@
 // Output of `quorate config`: text and tables on a terminal, JSON otherwise.
-import type { PublishResult, ReleaseDiff, ReleaseInfo, ReleaseStatus } from "../../../recipes/index.ts";
+import type { PublishResult, ReleaseDiff, ReleaseInfo, ReleaseStatus } from "../../../recipes/internal.ts";
 import { shellQuotePositional } from "../../../server/lib/shell-quote.ts";
 import type { CommandContext } from "../client/context.ts";
 import { adviceWithFlags } from "../client/diagnosis-output.ts";

@@ -3,13 +3,15 @@
 import {
   type CanarySelector,
   ConfigReleases,
+  encryptionKeysVariable,
   generateEncryptionKey,
   type PublishOptions,
   type PublishResult,
+  parseSetting,
   type ReleaseStatus,
   type RolloutOptions,
-} from "../../../recipes/index.ts";
-import { encryptionKeysVariable, parseSetting, requirePath } from "../../../recipes/internal.ts";
+  requirePath,
+} from "../../../recipes/internal.ts";
 import { QuorateError } from "../../../sdk/index.ts";
 import { decodeExactly } from "../../../server/lib/user-input.ts";
 import type { Command } from "../client/command.ts";

@@ -2,7 +2,7 @@
 import { constants, existsSync } from "node:fs";
 import { access, chmod, realpath, rm, stat } from "node:fs/promises";
 import { basename, dirname, join } from "node:path";
-import { timeLimit } from "../../../recipes/internal/waiting.ts";
+import { timeLimit } from "../../../recipes/internal.ts";
 import { readFileIfExists, replaceFile } from "../../../sdk/internal/atomic-file.ts";
 import { systemClock } from "../../../sdk/internal/clock.ts";
 import { CommandError, exitStatus } from "../client/command-error.ts";

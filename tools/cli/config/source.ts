@@ -1,5 +1,5 @@
 // The other environment of `config diff` and `config copy`.
-import { ConfigReleases } from "../../../recipes/index.ts";
+import { ConfigReleases } from "../../../recipes/internal.ts";
 import { checkNamespace } from "../../../sdk/context.ts";
 import { flag } from "../client/command-description.ts";
 import { badArguments } from "../client/command-error.ts";

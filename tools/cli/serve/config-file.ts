@@ -3,17 +3,17 @@
 //
 // etcd reads the file as YAML 1.1, converts it to JSON, and matches the keys regardless of case. Whatever that accepts
 // means the same here.
-import { lineAt } from "../../../recipes/config/document-errors.ts";
 import {
   type Document,
   isAlias,
   isMap,
   isScalar,
   isSeq,
+  lineAt,
   parseYaml,
   type Scalar,
   type YAMLMap,
-} from "../../../recipes/config/yaml.ts";
+} from "../../../recipes/internal.ts";
 import { readTextFile } from "../client/read-input.ts";
 import { nearestName } from "../nearest-name.ts";
 import type { Flag } from "./flag.ts";

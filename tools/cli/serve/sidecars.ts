@@ -218,9 +218,9 @@ const forward = (table: SettingsTable, name: string, prefix = ""): readonly stri
 async function isAllowList(text: string): Promise<boolean> {
   if (text === "") return true;
   // Imported lazily, because the recipes depend on the SDK.
-  const { ProbeAllowList } = await import("../../../recipes/internal.ts");
+  const { checkAllowRules } = await import("../../discovery/allow-rules.ts");
   try {
-    new ProbeAllowList(splitList(text).filter((rule) => rule !== "none"));
+    checkAllowRules(splitList(text).filter((rule) => rule !== "none"));
     return true;
   } catch {
     return false;

@@ -1,10 +1,13 @@
 // Arguments, flags and error advice shared by the `service` commands.
 
-import { parseJson } from "../../../recipes/config/config-value.ts";
-import type { RegisterOptions } from "../../../recipes/index.ts";
-import { advertisedAddress } from "../../../recipes/registry/records/address.ts";
-import { checkedId, checkedService } from "../../../recipes/registry/records/endpoint-record.ts";
-import { checkEnvoySettings } from "../../../recipes/registry/records/envoy-settings.ts";
+import {
+  advertisedAddress,
+  checkEnvoySettings,
+  checkedId,
+  checkedService,
+  parseJson,
+  type RegisterOptions,
+} from "../../../recipes/internal.ts";
 import { QuorateError } from "../../../sdk/index.ts";
 import { parseServicePrefix } from "../../../sdk/internal/service-prefix.ts";
 import { isObject } from "../../../server/lib/json-fields.ts";

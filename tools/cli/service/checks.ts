@@ -1,8 +1,13 @@
 // The --check-* flags of `service register`, `service register` and `service add-persistent`.
 
-import type { HealthCheck, PersistentCheck } from "../../../recipes/index.ts";
-import { createProbe } from "../../../recipes/registry/persistent/probes.ts";
-import { checkedChecks, needsRunOn, toPersistentCheck } from "../../../recipes/registry/records/check-options.ts";
+import {
+  checkedChecks,
+  createProbe,
+  type HealthCheck,
+  needsRunOn,
+  type PersistentCheck,
+  toPersistentCheck,
+} from "../../../recipes/internal.ts";
 import { flag } from "../client/command-description.ts";
 import { badArguments } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";

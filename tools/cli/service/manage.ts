@@ -1,7 +1,11 @@
 // `service drain|resume|set-weight|add-persistent|delete-persistent`: the commands that operators use on instances.
 
-import { type InstanceRequestResult, Registry, type ServiceInstance } from "../../../recipes/index.ts";
-import { checkedService } from "../../../recipes/registry/records/endpoint-record.ts";
+import {
+  checkedService,
+  type InstanceRequestResult,
+  Registry,
+  type ServiceInstance,
+} from "../../../recipes/internal.ts";
 import type { CallOptions } from "../../../sdk/index.ts";
 import { shellQuotePositional } from "../../../server/lib/shell-quote.ts";
 import type { Command } from "../client/command.ts";
@@ -111,7 +115,6 @@ const addPersistent: Command = {
   name: "service add-persistent",
   usage: "<name>",
   summary: "Adds or replaces a persistent instance, such as a database",
-  isExperimental: true,
   details:
     "The instance stays registered until service delete-persistent. With checks, it receives traffic only while all of them " +
     "pass, which requires a checker: see --check-allow of registry serve. A replaced instance keeps its weight unless --weight is given." +
@@ -142,7 +145,6 @@ const deletePersistent: Command = {
   name: "service delete-persistent",
   usage: "<name> <instance>",
   summary: "Deletes a persistent instance",
-  isExperimental: true,
   details: "<instance> is an address or ID, as shown by service show.",
   async run(context) {
     const { registry, service, instances, wait } = await select(context, deletePersistent, 2);

@@ -6,9 +6,9 @@ import {
   type ConfigTree,
   listConfigs,
   type PublishResult,
+  parseConfigDocument,
   type ReleaseInfo,
-} from "../../../recipes/index.ts";
-import { parseConfigDocument } from "../../../recipes/internal.ts";
+} from "../../../recipes/internal.ts";
 import type { Client } from "../../../sdk/index.ts";
 import { isDenied } from "../../../sdk/internal.ts";
 import { ApiError } from "../http/api-error.ts";

@@ -1,13 +1,13 @@
 // API routes for locks, elections, semaphores, queues and shards: listing holders and waiters, and forced release.
 import { z } from "zod";
+import { checkLeaseNamespace } from "../../../recipes/internal.ts";
 import { type Client, compare, op } from "../../../sdk/index.ts";
 import { formatLeaseId } from "../../../sdk/internal.ts";
 import type { Clock } from "../../../server/lib/clock.ts";
-import { checkLeaseNamespace } from "../../../recipes/inspect/key-leases.ts";
 import { ApiError } from "../http/api-error.ts";
 import type { Route } from "../http/routes.ts";
 import { leaseIdSchema, nonEmptyString, validate } from "../http/validate.ts";
-import type { Contender, LockState } from "../../../recipes/inspect/lock-scan.ts";
+import type { Contender, LockState } from "../live/lock-scan.ts";
 import { acquireLockView, type LockView } from "../live/lock-view.ts";
 import type { ContenderInfo, Coordination, LockDetail, LockRow } from "../shared/coordination.ts";
 
@@ -16,6 +16,7 @@ const maxRows = 2_000;
 const maxHolders = 3;
 const longWaitMs = 60_000;
 const maxContenders = 300;
+const maxValueLength = 1_000;
 
 const releaseSchema = z.object({
   key: nonEmptyString,
@@ -52,8 +53,8 @@ export const coordinationRoutes: readonly Route[] = [
       const lines = await view.scan(name, signal);
       const describe = (contender: Contender): ContenderInfo => toContenderInfo(view, name, contender, clock);
       return {
-        lines: lines.map(({ kind, permits, holders, waiters }) => ({
-          kind,
+        lines: lines.map(({ use, permits, holders, waiters }) => ({
+          kind: use,
           ...(permits === undefined ? {} : { permits }),
           holders: holders.slice(0, maxContenders).map(describe),
           waiters: waiters.slice(0, maxContenders).map(describe),
@@ -83,7 +84,7 @@ const byUrgency = (a: LockRow, b: LockRow): number => stuckMs(b) - stuckMs(a) ||
 const stuckMs = ({ longestWaitMs = 0 }: LockRow): number => (longestWaitMs < longWaitMs ? 0 : longestWaitMs);
 
 function toRow(view: LockView, locks: LockState, clock: Clock): LockRow {
-  const { kind, name, permits, holders, waiters } = locks;
+  const { use: kind, name, permits, holders, waiters } = locks;
   const describe = (contender: Contender): ContenderInfo => toContenderInfo(view, name, contender, clock);
   const [next] = waiters;
   return {
@@ -98,7 +99,7 @@ function toRow(view: LockView, locks: LockState, clock: Clock): LockRow {
 }
 
 function toContenderInfo(view: LockView, name: string, contender: Contender, clock: Clock): ContenderInfo {
-  const { key, leaseId, token, info, value, service, wants, remainingMs, ttlMs } = contender;
+  const { key, leaseId, token, info, use, kind, value, service, lease } = contender;
   // By the clock of the contender.
   const since = info?.requestedAt;
   const observation = view.observationOf(name, contender);
@@ -109,14 +110,13 @@ function toContenderInfo(view: LockView, name: string, contender: Contender, clo
     token: token.toString(),
     ...(info && { host: info.host, processId: info.pid, label: info.label }),
     ...(service === undefined ? {} : { service }),
-    ...(value === undefined ? {} : { value }),
-    ...(wants === undefined ? {} : { wants }),
+    ...(use === "election" ? { value: value.slice(0, maxValueLength) } : {}),
+    ...(kind === "read" || kind === "write" ? { wants: kind } : {}),
     ageMs:
       since === undefined ? nowMs - (observation?.firstMs ?? nowMs) : Math.max(0, clock.wallMs() - since.getTime()),
     isAgeObserved: since === undefined,
     ...(observation?.heldSinceMs === undefined ? {} : { heldMs: nowMs - observation.heldSinceMs }),
-    remainingMs,
-    ttlMs,
+    ...(lease && { remainingMs: lease.remainingMs, ttlMs: lease.grantedTtlMs }),
   };
 }
 

@@ -1,10 +1,10 @@
 // API routes for listing, inspecting and revoking leases.
 
 import { z } from "zod";
+import { checkLeaseNamespace, listKeyLeases } from "../../../recipes/internal.ts";
 import { type Client, QuorateError } from "../../../sdk/index.ts";
 import { formatLeaseId, isDenied } from "../../../sdk/internal.ts";
 import { ignoreCodes } from "../../diagnostics/client-errors.ts";
-import { checkLeaseNamespace, listKeyLeases } from "../../../recipes/inspect/key-leases.ts";
 import { ApiError } from "../http/api-error.ts";
 import type { RequestContext, Route } from "../http/routes.ts";
 import { leaseIdSchema, validate } from "../http/validate.ts";

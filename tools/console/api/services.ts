@@ -1,8 +1,7 @@
 // API routes that stream the service list and the instances of a service, and that drain and resume instances.
 
 import { z } from "zod";
-import type { ServiceEndpoint } from "../../../recipes/index.ts";
-import type { LeasedInstance } from "../../../recipes/internal.ts";
+import type { LeasedInstance, ServiceEndpoint } from "../../../recipes/internal.ts";
 import type { Client } from "../../../sdk/index.ts";
 import { formatLeaseId, isDenied } from "../../../sdk/internal.ts";
 import type { Clock } from "../../../server/lib/clock.ts";

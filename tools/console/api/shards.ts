@@ -1,9 +1,7 @@
 // API route that lists the shards of one name. Each request reads the keys with the user's permissions.
 import { z } from "zod";
-import { watchShards } from "../../../recipes/index.ts";
-import { parseHolder } from "../../../recipes/internal.ts";
+import { parseHolder, shardStatusOf, watchShards } from "../../../recipes/internal.ts";
 import { formatLeaseId } from "../../../sdk/internal.ts";
-import { statusOf } from "../../diagnostics/explain/shards.ts";
 import type { Route } from "../http/routes.ts";
 import { validate } from "../http/validate.ts";
 import type { ShardList, ShardRow } from "../shared/coordination.ts";
@@ -30,7 +28,7 @@ export const shardRoutes: readonly Route[] = [
       const nowMs = clock.wallMs();
       const all = [...new Set([...ids, ...owners.keys()])]
         .sort(byNumberOrText)
-        .map((id) => ({ id, status: statusOf(map.keys, id, nowMs), entry: owners.get(id) }) as const);
+        .map((id) => ({ id, status: shardStatusOf(map.keys, id, nowMs), entry: owners.get(id) }) as const);
       const unhealthy = all.filter(({ status }) => status !== "owned");
       const wantedId = find !== "" && by === "key" ? map.shardOf(find) : find;
       const found = find !== "" ? all.filter(({ id }) => id === wantedId) : show === "all" ? all : unhealthy;

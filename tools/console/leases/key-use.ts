@@ -1,7 +1,6 @@
 // Infers the purpose of a leased key from its layout and its value, for display only.
-import { classifyKey, jobOf } from "../../../recipes/internal.ts";
+import { classifyKey, type RegistryScope, serviceOf, useOfValue } from "../../../recipes/internal.ts";
 import { type JsonFields, parseFields } from "../../../server/lib/json-fields.ts";
-import { type RegistryScope, serviceOf } from "../../diagnostics/explain/names.ts";
 import { keyName, textToKey } from "../keys/key-id.ts";
 import type { LeasedKey } from "../shared/leases.ts";
 
@@ -26,10 +25,8 @@ function guess(scope: RegistryScope, key: string, leaseId: bigint, value: string
   if (found === undefined) return byValue ?? { use: "key", name: key };
   const { kind, name } = found;
   const owner = holderOf(record);
-  const job = kind === "lock" ? jobOf(value) : undefined;
-  if (job !== undefined) return { use: job, name, owner };
-  // A lock's value is holder metadata or empty. Any other value is an election candidate's.
-  if (kind === "lock" && owner === undefined && value !== "") return { use: "election", name, owner: value };
+  const use = kind === "lock" ? useOfValue(value) : "lock";
+  if (use !== "lock") return { use, name, owner: use === "election" ? value : owner };
   if (kind === "queue" || kind === "readyItem") return { use: "item", name, owner };
   if (kind === "shards") return { use: kind, name, owner };
   // An instance can have an ID such as `read-1`, whereas a message can have any value.

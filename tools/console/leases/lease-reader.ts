@@ -1,11 +1,10 @@
 // Reads leases for pages that poll. Each lease costs an RPC, so responses are cached briefly, shared between requests
 // of the same client, and fetched with bounded concurrency.
 
+import { readLease, type VisibleLease } from "../../../recipes/internal.ts";
 import { bytesCodec, type Client } from "../../../sdk/index.ts";
 import { formatLeaseId } from "../../../sdk/internal.ts";
 import type { Clock } from "../../../server/lib/clock.ts";
-import type { VisibleLease } from "../../../recipes/inspect/key-leases.ts";
-import { readLease } from "../../../recipes/inspect/key-leases.ts";
 import type { LeasedKey, LeaseView } from "../shared/leases.ts";
 import { useOf } from "./key-use.ts";
 

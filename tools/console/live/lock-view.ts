@@ -1,10 +1,8 @@
 // Caches lock scans and compares consecutive ones to derive acquisition times and previous holders.
 
 import type { Client } from "../../../sdk/index.ts";
-import { isDenied } from "../../../sdk/internal.ts";
 import type { Clock } from "../../../server/lib/clock.ts";
-import { readablePrefixes } from "../rbac/readable-roots.ts";
-import { type Contender, type LockScan, type LockState, scanLeases, scanName, scanPrefixes } from "../../../recipes/inspect/lock-scan.ts";
+import { type Contender, type LockScan, type LockState, scanLocks, scanName } from "./lock-scan.ts";
 import { type QueueScan, scanQueues } from "./queue-scan.ts";
 import { ThrottledQuery } from "./throttled-query.ts";
 import { type PooledView, ViewPool } from "./view-pool.ts";
@@ -80,7 +78,7 @@ export class LockView implements PooledView {
   }
 
   async #scanAll(): Promise<LockScan> {
-    const scan = await this.#scanPermitted();
+    const scan = await scanLocks(this.#client, this.#user, this.#abort.signal);
     const byName = Map.groupBy(scan.locks, ({ name }) => name);
     // A name that is missing from a truncated scan has not necessarily been released.
     const gone = scan.isTruncated ? [] : [...this.#known.keys()].filter((name) => !byName.has(name));
@@ -88,16 +86,6 @@ export class LockView implements PooledView {
     for (const [name, locks] of byName) this.#observe(name, locks);
     if (!scan.isTruncated) this.#seenAllAtMs = this.#clock.nowMs();
     return scan;
-  }
-
-  async #scanPermitted(): Promise<LockScan> {
-    try {
-      return await scanLeases(this.#client, this.#abort.signal);
-    } catch (error) {
-      if (!isDenied(error) || this.#user === "") throw error;
-      const { signal } = this.#abort;
-      return scanPrefixes(this.#client, await readablePrefixes(this.#client, this.#user, signal), signal);
-    }
   }
 
   #observe(name: string, locks: readonly LockState[]): void {

@@ -1,11 +1,9 @@
 // Lists queues with their item counts, and the sets of shards that the same scan finds.
 
-import { Queue } from "../../../recipes/index.ts";
-import { shardKey } from "../../../recipes/internal.ts";
+import { maxScannedNames, NameScan, Queue, shardKey } from "../../../recipes/internal.ts";
 import type { Client } from "../../../sdk/index.ts";
 import { isDenied } from "../../../sdk/internal.ts";
 import { ignoreCodes } from "../../diagnostics/client-errors.ts";
-import { maxNames, NameScan } from "../../../recipes/inspect/name-scan.ts";
 import { readablePrefixes } from "../rbac/readable-roots.ts";
 import type { QueueRow, ShardsRow } from "../shared/coordination.ts";
 
@@ -37,7 +35,11 @@ export async function scanQueues(client: Client, user: string, signal: AbortSign
     return counts === undefined ? [] : [{ name, members: counts[0], owned: counts[1] }];
   };
   const names = [...scan.names].sort();
-  const queues = (await Promise.all(names.slice(0, maxNames).map(read))).flat();
-  const shards = (await Promise.all([...scan.shardNames].sort().slice(0, maxNames).map(readShards))).flat();
-  return { queues, shards, isTruncated: scan.isTruncated || Math.max(names.length, scan.shardNames.size) > maxNames };
+  const queues = (await Promise.all(names.slice(0, maxScannedNames).map(read))).flat();
+  const shards = (await Promise.all([...scan.shardNames].sort().slice(0, maxScannedNames).map(readShards))).flat();
+  return {
+    queues,
+    shards,
+    isTruncated: scan.isTruncated || Math.max(names.length, scan.shardNames.size) > maxScannedNames,
+  };
 }

@@ -6,10 +6,11 @@ import {
   type CatalogChange,
   type InstanceRef,
   type InstanceRequestResult,
+  inspectLeasedInstances,
+  type LeasedInstance,
   Registry,
   type ServiceEndpoint,
-} from "../../../recipes/index.ts";
-import { inspectLeasedInstances, type LeasedInstance } from "../../../recipes/internal.ts";
+} from "../../../recipes/internal.ts";
 import type { Client } from "../../../sdk/index.ts";
 import { isDenied } from "../../../sdk/internal.ts";
 import type { Clock } from "../../../server/lib/clock.ts";

@@ -32,9 +32,9 @@ export interface ContenderInfo extends HolderIdentity {
   readonly isAgeObserved: boolean;
   /** Time since it acquired the lock; absent if the console did not observe the acquisition. */
   readonly heldMs?: number;
-  /** Remaining TTL of its lease. */
-  readonly remainingMs: number;
-  readonly ttlMs: number;
+  /** Remaining TTL of its lease; absent if the key has been overwritten without one. */
+  readonly remainingMs?: number;
+  readonly ttlMs?: number;
 }
 
 /** A row in the list of locks, elections and semaphores. */
@@ -119,7 +119,7 @@ export interface LockQueue {
 
 /** Response of `GET /coordination/names/:name`. */
 export interface LockDetail {
-  /** Empty if the lock is free. Usually one entry, but a lock and a semaphore can share a name. */
+  /** Empty if the lock is free. A second entry is a lock that is a single key, which excludes no other. */
   readonly lines: readonly LockQueue[];
   /** Previous holders that the console observed, most recent first. */
   readonly earlier: readonly PreviousHolder[];

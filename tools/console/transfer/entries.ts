@@ -1,8 +1,7 @@
 // The export file format: one JSON line or YAML list item per key. Binary data is stored in `keyBase64` and
 // `valueBase64`.
 
-import { describeYamlMistake } from "../../../recipes/config/document-errors.ts";
-import { formatYaml, isSeq, parseYaml, visit } from "../../../recipes/config/yaml.ts";
+import { describeYamlMistake, formatYaml, isSeq, parseYaml, visit } from "../../../recipes/internal.ts";
 import { byteStringFrom, bytesOf } from "../../../server/lib/byte-string.ts";
 import { isObject, type JsonFields } from "../../../server/lib/json-fields.ts";
 import { storedValue } from "../../diagnostics/index.ts";

@@ -1,14 +1,13 @@
 // Checks that the applications' queues, schedules and shards make progress, and that their services accept their configuration.
 // Unlike the other checks, these read keys.
 
-import { reasonOf } from "../../../recipes/errors.ts";
+import { findSchedules, maxScannedNames, NameScan, reasonOf } from "../../../recipes/internal.ts";
 import type { Client } from "../../../sdk/index.ts";
 import type { ReportOptions } from "../cluster-report.ts";
 import { checkServiceConfigs } from "../config-reports.ts";
 import { type Finding, finding } from "../finding.ts";
-import { maxNames, NameScan } from "../../../recipes/inspect/name-scan.ts";
 import { checkQueueProgress } from "./queues.ts";
-import { checkSchedules } from "./schedules.ts";
+import { checkSchedule } from "./schedules.ts";
 import { checkShards } from "./shards.ts";
 
 /** The time for all reads, as a multiple of the timeout of one request. */
@@ -24,22 +23,23 @@ export async function checkWorkloads(client: Client, options: ReportOptions): Pr
   const scanned = scan.read("");
   const queues = async (): Promise<void> => {
     await scanned;
-    for (const name of [...scan.names].slice(0, maxNames)) {
+    for (const name of [...scan.names].slice(0, maxScannedNames)) {
       findings.push(...(await checkQueueProgress({ client, name, signal, nowMs: client.clock.wallMs() })));
     }
-    isTruncated ||= scan.isTruncated || scan.names.size > maxNames;
+    isTruncated ||= scan.isTruncated || scan.names.size > maxScannedNames;
   };
   const schedules = async (): Promise<void> => {
-    const checked = await checkSchedules(client, client.clock.wallMs(), { signal });
-    findings.push(...checked.findings);
-    isTruncated ||= !checked.isComplete;
+    const found = await findSchedules(client, signal);
+    findings.push(...found.schedules.flatMap((schedule) => checkSchedule(schedule, client.clock.wallMs())));
+    isTruncated ||= found.isTruncated;
+    if (found.denial !== undefined) throw found.denial;
   };
   const shards = async (): Promise<void> => {
     await scanned;
-    for (const name of [...scan.shardNames].slice(0, maxNames)) {
+    for (const name of [...scan.shardNames].slice(0, maxScannedNames)) {
       findings.push(...(await checkShards({ client, name, signal, nowMs: client.clock.wallMs() })));
     }
-    isTruncated ||= scan.shardNames.size > maxNames;
+    isTruncated ||= scan.shardNames.size > maxScannedNames;
   };
   const configs = async (): Promise<void> => {
     // `queues` reports a failure of the scan. A role that may not read all keys may still read the registry.

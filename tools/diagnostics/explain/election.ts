@@ -1,61 +1,44 @@
 // Explains an election: its leader, candidates and previous leaders. Singletons and schedules are elections too.
-import {
-  type Contender,
-  isContender,
-  jobOf,
-  parseHolder,
-  toLockContender,
-} from "../../../recipes/ownership/contenders.ts";
+import { isElected, type LockEntry, readServices } from "../../../recipes/internal.ts";
 import { finding } from "../finding.ts";
-import { readServices } from "../../../recipes/inspect/candidate-service.ts";
 import {
   type ExplainContext,
   type Explanation,
   leaseFinding,
   maxListed,
-  outlivedBy,
   type Participant,
   participantOf,
-  readPast,
-  textOf,
   withLease,
   withService,
 } from "./explanation.ts";
-import { isLockValue } from "./names.ts";
-import { readKeysBelow, readWaitQueue } from "./wait-queue.ts";
+import { readFormer, readLine } from "./wait-queue.ts";
 
-/** Returns `undefined` if no election has used the name recently. */
+/** Returns `undefined` if a lock holds the name, or if no election has used it recently. */
 export async function explainElection(context: ExplainContext): Promise<Explanation | undefined> {
   const { client, name, signal } = context;
-  const below = await readKeysBelow(context, `${name}/`);
-  const contenders = await readWaitQueue(context, below);
-  const currentJob = jobAmong(contenders.map(({ value }) => value));
-  if (contenders[0] !== undefined && currentJob === undefined && isLockValue(contenders[0].value)) return undefined;
-  const { departures, remarks } = await readPast(context, `${name}/`);
-  const past = departures.flatMap(({ key, revision, last }): readonly Participant[] => {
-    if (last === undefined || !isContender(name, last)) return [];
-    const value = textOf(last.value);
-    if (isLockValue(value)) return [];
-    const candidate = { key, value, leaseId: last.leaseId, token: last.createRevision };
-    return [{ ...toParticipant("past", candidate), untilRevision: Number(revision) }];
-  });
-  if (contenders.length === 0 && past.length === 0 && below.remarks.length === 0) return undefined;
-  const pastValues = departures.flatMap(({ last }) => (last && isContender(name, last) ? [textOf(last.value)] : []));
-  const job = contenders.length > 0 ? currentJob : jobAmong(pastValues);
-  const unnamed = contenders.slice(0, 1 + maxListed).filter(({ value }) => parseHolder(value) === undefined);
+  const { line, sharedPermits, truncation } = await readLine(context);
+  if (line !== undefined && !isElected(line.use)) return undefined;
+  const { former, remarks } = await readFormer(context, line, sharedPermits);
+  const left = former.filter(({ use }) => isElected(use));
+  if (line === undefined && left.length + truncation.length === 0) return undefined;
+  const use = line?.use ?? left.find((entry) => entry.use !== "election")?.use;
+  const contenders =
+    line === undefined ? [] : [...line.holders, ...line.waiters].filter(({ kind }) => kind === "mutex");
+  const unnamed = contenders.slice(0, 1 + maxListed).filter(({ info }) => info === undefined);
   const services = await readServices(client, unnamed, signal);
   const [first, ...candidates] = contenders.map((contender, index) =>
     toParticipant(index === 0 ? "present" : "waiting", contender, services.get(contender.leaseId)),
   );
   const leader = first && (await withLease(first, context));
+  const past = left.map((entry) => ({ ...toParticipant("past", entry), untilRevision: entry.untilRevision }));
   const parties = [...(leader === undefined ? [] : [leader]), ...candidates, ...past];
   const earlier = past
-    .filter((participant) => outlivedBy(participant, parties).length === 0)
-    .map(({ who, untilRevision = 0 }) => finding("note", "election.before", { value: who, revision: untilRevision }));
+    .filter((_, index) => left[index]!.hasHeld)
+    .map(({ who, untilRevision }) => finding("note", "election.before", { value: who, revision: untilRevision }));
   // A truncated listing does not prove that there is no leader.
-  const noLeader = below.remarks.length === 0 ? [finding("warning", "election.none", { name })] : [];
+  const noLeader = truncation.length === 0 ? [finding("warning", "election.none", { name })] : [];
   const findings = [
-    ...(job === undefined ? [] : [finding("note", `election.${job}`, { name })]),
+    ...(use === "singleton" || use === "schedule" ? [finding("note", `election.${use}`, { name })] : []),
     ...(leader === undefined
       ? noLeader
       : [
@@ -68,16 +51,13 @@ export async function explainElection(context: ExplainContext): Promise<Explanat
     ...(candidates.length > maxListed
       ? [finding("note", "waiters.more", { count: candidates.length - maxListed })]
       : []),
-    ...below.remarks,
+    ...truncation,
     ...(earlier.length === 0 ? remarks : earlier.slice(0, maxListed)),
   ];
   return { kind: "election", name, isThere: true, findings, parties };
 }
 
-/** One candidate is enough, because the value of a singleton in an older SDK is that of a mutex. */
-const jobAmong = (values: readonly string[]) => values.map(jobOf).find((job) => job !== undefined);
-
-function toParticipant(role: Participant["role"], contender: Contender, service?: string): Participant {
-  const participant = participantOf(role, toLockContender(contender));
-  return parseHolder(contender.value) ? participant : { ...participant, who: withService(contender.value, service) };
+function toParticipant(role: Participant["role"], entry: LockEntry, service?: string): Participant {
+  const participant = participantOf(role, entry);
+  return entry.info === undefined ? { ...participant, who: withService(entry.value, service) } : participant;
 }

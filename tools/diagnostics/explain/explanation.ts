@@ -1,6 +1,5 @@
 // Types and helpers shared by all explainers.
 import type { HolderInfo } from "../../../recipes/internal.ts";
-import { parseHolder } from "../../../recipes/ownership/contenders.ts";
 import type { Client } from "../../../sdk/index.ts";
 import { formatLeaseId } from "../../../sdk/internal.ts";
 import { type Departures, readDepartures } from "../deleted-keys.ts";
@@ -81,7 +80,7 @@ export const participantOf = (role: Participant["role"], { key, leaseId, token, 
   who: describeHolder(info, leaseId),
   ...(info === undefined ? {} : { host: info.host, pid: info.pid, since: info.requestedAt.toISOString() }),
   token: Number(token),
-  leaseId: formatLeaseId(leaseId),
+  ...(leaseId === 0n ? {} : { leaseId: formatLeaseId(leaseId) }),
 });
 
 /** Returns the seconds since a remote timestamp, or `undefined` if it is missing or in the future. */
@@ -120,20 +119,3 @@ export async function readPast({ client, signal }: ExplainContext, prefix: strin
     return { departures: [], remarks: [finding("note", "history.unread", { reason: (error as Error).message })] };
   }
 }
-
-/**
- * Returns the earlier participants that were still present when this one left. If there are none, it was the holder.
- */
-export const outlivedBy = (
-  { token, untilRevision = 0 }: Participant,
-  participants: readonly Participant[],
-): readonly Participant[] =>
-  participants.filter(
-    (other) => other.token < token && (other.untilRevision === undefined || other.untilRevision > untilRevision),
-  );
-
-const decoder = new TextDecoder();
-
-export const textOf = (value: Uint8Array): string => decoder.decode(value);
-
-export const holderOf = (value: Uint8Array): HolderInfo | undefined => parseHolder(textOf(value));

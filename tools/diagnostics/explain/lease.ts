@@ -1,10 +1,10 @@
 // Explains a lease: its remaining TTL and attached keys.
 
+import { identify, readLease } from "../../../recipes/internal.ts";
 import { formatLeaseId } from "../../../sdk/internal.ts";
 import { finding } from "../finding.ts";
-import { readLease } from "../../../recipes/inspect/key-leases.ts";
 import { type ExplainContext, type Explanation, maxListed } from "./explanation.ts";
-import { commandFor, identify } from "./names.ts";
+import { commandFor } from "./names.ts";
 
 const maxId = 2n ** 63n;
 

@@ -1,150 +1,66 @@
-// Explains a mutex, read-write lock or semaphore. The key layout determines the type.
-import { ReadWriteLock, Semaphore } from "../../../recipes/index.ts";
-import { contenderOf, readLockState } from "../../../recipes/ownership/lock-state.ts";
-import { decodeLimit, decodeSharedLimit, sharedLimitKey } from "../../../recipes/ownership/permit-limit.ts";
-import { isContender, jobOf, type LockContender, toLockContender } from "../../../recipes/ownership/contenders.ts";
-import { isPermit, kindOf, sideOf } from "../../../recipes/ownership/lock-kinds.ts";
-import type { KeyWithLease } from "../../../recipes/ownership/waiter-spec.ts";
-import { bytesCodec } from "../../../sdk/index.ts";
+// Explains a mutex, read-write lock or semaphore.
+import { isElected, type KeyWithLease, type LockLine } from "../../../recipes/internal.ts";
 import { shellQuotePositional } from "../../../server/lib/shell-quote.ts";
 import { type Finding, finding } from "../finding.ts";
 import {
   type ExplainContext,
   type Explanation,
-  holderOf,
   leaseFinding,
   maxListed,
-  outlivedBy,
   type Participant,
   participantOf,
-  readPast,
   secondsSince,
-  textOf,
   withLease,
 } from "./explanation.ts";
-import { isLockValue } from "./names.ts";
-import { type KeysBelow, readKeysBelow, readWaitQueue } from "./wait-queue.ts";
-
-/** The holders and waiters of a lock of any type. */
-interface Queue {
-  readonly holders: readonly LockContender[];
-  readonly waiters: readonly LockContender[];
-  /** Describes the lock's type, unless it is a mutex. */
-  readonly kind: readonly Finding[];
-  /** Whether a participant holds the lock, given the participants ahead of it. */
-  readonly isIn: (participant: Participant, ahead: readonly Participant[]) => boolean;
-}
+import { readFormer, readLine } from "./wait-queue.ts";
 
 /** Returns `undefined` if no lock has used the name recently. */
 export async function explainLock(context: ExplainContext): Promise<Explanation | undefined> {
   const { name } = context;
-  const prefix = `${name}/`;
-  const below = await readKeysBelow(context, prefix);
-  const { keys } = below;
-  const queue =
-    (await readMixed(context, keys)) ??
-    (await readSemaphore(context, keys)) ??
-    (await readReadWriteLock(context, keys)) ??
-    (await readMutex(context, below));
-  if (queue === undefined) return undefined;
-  const { departures, remarks } = await readPast(context, prefix);
-  const latest = departures.find(({ last }) => last !== undefined && isOfLock(name, last))?.last;
-  if (queue.holders.length === 0 && latest !== undefined && jobOf(textOf(latest.value)) !== undefined) return undefined;
-  const past = departures.flatMap(({ key, revision, last }) => {
-    if (last === undefined || !isOfLock(name, last)) return [];
-    const { leaseId, createRevision: token, value } = last;
-    // Skip election candidates, which have the same key layout.
-    if (isContender(name, last) && !isLockValue(textOf(value))) return [];
-    return [
-      { ...participantOf("past", { key, leaseId, token, info: holderOf(value) }), untilRevision: Number(revision) },
-    ];
-  });
-  const waiters = queue.waiters.map((waiter) => participantOf("waiting", waiter));
+  const { line, keys, sharedPermits, truncation } = await readLine(context);
+  if (line !== undefined && isElected(line.use) && !line.isMixed) return undefined;
+  const { former, remarks } = await readFormer(context, line, sharedPermits);
+  if (line === undefined && (former[0]?.use === "singleton" || former[0]?.use === "schedule")) return undefined;
+  const past = former.filter(({ use }) => !isElected(use));
+  const waiters = line?.waiters.map((waiter) => participantOf("waiting", waiter)) ?? [];
   const holders = await Promise.all(
-    queue.holders.map((holder, index) => {
+    (line?.holders ?? []).map((holder, index) => {
       const participant = participantOf("present", holder);
       return index < maxListed ? withLease(participant, context) : participant;
     }),
   );
-  const participants = [...holders, ...waiters, ...past];
-  if (participants.length === 0 && queue.kind.length === 0 && below.remarks.length === 0) return undefined;
-  const earlier = past.filter((participant) => queue.isIn(participant, outlivedBy(participant, participants)));
-  // A truncated listing does not prove that the lock is free.
-  const isFree = holders.length === 0 && waiters.length === 0 && below.remarks.length === 0;
+  const kind = kindFindings(name, line, sharedPermits);
+  if (line === undefined && past.length + kind.length + truncation.length === 0) return undefined;
+  const left = past.map((entry) => ({ ...participantOf("past", entry), untilRevision: entry.untilRevision }));
+  const earlier = left.filter((_, index) => past[index]!.hasHeld);
   const findings = [
-    ...queue.kind,
+    ...kind,
     ...holders
       .slice(0, maxListed)
       .flatMap((participant) => [holderFinding(participant, context), ...leaseFinding(participant)]),
     ...waiterFindings(waiters, context),
     ...revokeAdvice(holders, waiters),
-    ...(isFree ? [finding("good", "lock.none", { name })] : []),
+    // A truncated listing does not prove that the lock is free.
+    ...(line === undefined && truncation.length === 0 ? [finding("good", "lock.none", { name })] : []),
     ...foreignKeyFindings(context, keys, waiters),
-    ...below.remarks,
+    ...truncation,
     ...(earlier.length === 0 ? remarks : earlier.slice(0, maxListed).map(pastFinding)),
   ];
-  return { kind: "lock", name, isThere: true, findings, parties: participants };
+  return { kind: "lock", name, isThere: true, findings, parties: [...holders, ...waiters, ...left] };
 }
 
-const isOfLock = (name: string, info: KeyWithLease): boolean => kindOf(name, info) !== undefined;
-
-/** During a deploy that changes the type, the counts of no single type would explain who waits. */
-async function readMixed(
-  { client, name, signal }: ExplainContext,
-  keys: readonly KeyWithLease[],
-): Promise<Queue | undefined> {
-  const types = new Set(keys.flatMap((info) => kindOf(name, info)?.replace("write", "read") ?? []));
-  if (types.size < 2) return undefined;
-  const { holders, waiters } = await readLockState(client, name, { signal });
-  return {
-    holders: holders.map(contenderOf),
-    waiters: waiters.map(contenderOf),
-    kind: [finding("note", "lock.mixed", { name })],
-    isIn: (_, ahead) => ahead.length === 0,
-  };
-}
-
-async function readMutex(context: ExplainContext, below: KeysBelow): Promise<Queue | undefined> {
-  const contenders = await readWaitQueue(context, below);
-  const [holder, ...waiters] = contenders.map(toLockContender);
-  // Elections have the same key layout. A lock's value is empty or a holder record.
-  if (holder !== undefined && holder.info === undefined && contenders[0]?.value !== "") return undefined;
-  if (contenders.some(({ value }) => jobOf(value) !== undefined)) return undefined;
-  return { holders: holder === undefined ? [] : [holder], waiters, kind: [], isIn: (_, ahead) => ahead.length === 0 };
-}
-
-async function readReadWriteLock(
-  { client, name, signal }: ExplainContext,
-  keys: readonly KeyWithLease[],
-): Promise<Queue | undefined> {
-  if (keys.every((info) => sideOf(name, info) === undefined)) return undefined;
-  const { readers, writer, waiters } = await new ReadWriteLock(client, name).inspect({ signal });
-  const writers = writer === undefined ? [] : [writer];
-  const values = { name, readers: readers.length, writers: writers.length, waiters: waiters.length };
-  const isWriter = ({ key: own }: Participant): boolean => own.startsWith("write", name.length + 1);
-  return {
-    holders: [...readers, ...writers],
-    waiters,
-    kind: [finding("note", "lock.readWrite", values)],
-    isIn: (participant, ahead) => (isWriter(participant) ? ahead.length === 0 : !ahead.some(isWriter)),
-  };
-}
-
-async function readSemaphore(
-  { client, name, signal }: ExplainContext,
-  keys: readonly KeyWithLease[],
-): Promise<Queue | undefined> {
-  const contenders = keys.filter((info) => isPermit(name, info));
-  const read = async (key: string) => (await client.kv.get(key, { codec: bytesCodec, signal }))?.value;
-  const newest = contenders.sort((a, b) => (a.createRevision < b.createRevision ? 1 : -1)).slice(0, maxListed);
-  const values = await Promise.all(newest.map(({ key }) => read(key)));
-  const limits = values.flatMap((value) => (value && decodeLimit(value)) ?? []);
-  const shared = keys.some(({ key }) => key === sharedLimitKey(name)) ? await read(sharedLimitKey(name)) : undefined;
-  const permits = (limits[0] ?? decodeSharedLimit(shared))?.permits;
-  if (permits === undefined) return undefined;
-  const { holders, waiters } = await new Semaphore(client, name, { permits }).inspect({ signal });
-  const kind = [finding("note", "lock.semaphore", { name, taken: holders.length, permits, waiters: waiters.length })];
-  return { holders, waiters, kind, isIn: (_, ahead) => ahead.length < permits };
+/** Describes the lock's type, unless it is a mutex. */
+function kindFindings(name: string, line: LockLine | undefined, sharedPermits: number | undefined): readonly Finding[] {
+  // During a deploy that changes the type, the counts of no single type would explain who waits.
+  if (line?.isMixed) return [finding("note", "lock.mixed", { name })];
+  const taken = line?.holders.length ?? 0;
+  const waiters = line?.waiters.length ?? 0;
+  if (line?.use === "sharedLock") {
+    const writers = line.holders[0]?.kind === "write" ? 1 : 0;
+    return [finding("note", "lock.readWrite", { name, readers: taken - writers, writers, waiters })];
+  }
+  const permits = line === undefined ? sharedPermits : line.permits;
+  return permits === undefined ? [] : [finding("note", "lock.semaphore", { name, taken, permits, waiters })];
 }
 
 function holderFinding({ who, token, since }: Participant, { name, nowMs }: ExplainContext): Finding {

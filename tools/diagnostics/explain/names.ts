@@ -1,68 +1,12 @@
-// Infers which recipe a key belongs to, and suggests similar names for a name that does not exist.
+// Suggests similar names for a name that does not exist.
 
-import { classifyKey } from "../../../recipes/internal.ts";
-import { isContender, jobOf, parseHolder } from "../../../recipes/ownership/contenders.ts";
-import type { KeyWithLease } from "../../../recipes/ownership/waiter-spec.ts";
-import { isRegistration, toEntry } from "../../../recipes/registry/records/registry-entry.ts";
-import { bytesCodec, type Client, type KeyRange } from "../../../sdk/index.ts";
+import { type Guess, guessFromKey, type Known, listKeyLeases, resolveKind } from "../../../recipes/internal.ts";
+import type { KeyRange } from "../../../sdk/index.ts";
 import { editDistance } from "../../../server/lib/edit-distance.ts";
 import { shellQuotePositional } from "../../../server/lib/shell-quote.ts";
 import { ignoreCodes } from "../client-errors.ts";
 import { type Finding, finding } from "../finding.ts";
-import { listKeyLeases } from "../../../recipes/inspect/key-leases.ts";
-import { type ExplainContext, type Kind, textOf } from "./explanation.ts";
-
-export { type RegistryScope, serviceOf } from "../../../recipes/registry/records/endpoint-record.ts";
-
-export interface Known {
-  readonly kind: Exclude<Kind, "lease"> | "key";
-  readonly name: string;
-}
-
-/**
- * A classification from the key alone. The kind `unknown` needs the value to distinguish locks, elections and services.
- */
-interface Guess {
-  readonly name: string;
-  readonly kind: "lock" | "queue" | "shards" | "key" | "unknown";
-  readonly info: KeyWithLease;
-}
-
-function guess(info: KeyWithLease): Guess {
-  const { key, leaseId } = info;
-  const found = classifyKey(key, leaseId);
-  if (found?.kind === "shards") return { name: found.name, kind: "shards", info };
-  if (found?.kind === "queue" || found?.kind === "readyItem") return { name: found.name, kind: "queue", info };
-  if (found?.kind === "readWriteLock" || found?.kind === "semaphore") return { name: found.name, kind: "lock", info };
-  if (leaseId === 0n) return { name: key, kind: "key", info };
-  const slash = key.lastIndexOf("/");
-  return slash <= 0 ? { name: key, kind: "key", info } : { name: key.slice(0, slash), kind: "unknown", info };
-}
-
-/** Locks have the key layout of elections, but their value is empty or a holder record that is not a job's. */
-export const isLockValue = (value: string): boolean =>
-  value === "" || (parseHolder(value) !== undefined && jobOf(value) === undefined);
-
-async function resolveKind(
-  client: Client,
-  { name, kind, info }: Guess,
-  signal: AbortSignal | undefined,
-): Promise<Known> {
-  if (kind !== "unknown") return { kind, name };
-  const value = (await client.kv.get(info.keyBytes, { codec: bytesCodec, signal }))?.value ?? new Uint8Array(0);
-  if (isContender(name, info)) {
-    return { kind: isLockValue(textOf(value)) ? "lock" : "election", name };
-  }
-  const entry = toEntry(client, { ...info, value });
-  const isService = entry?.type === "endpoint" && isRegistration(client, entry);
-  return isService ? { kind: "service", name: entry.service } : { kind: "key", name: info.key };
-}
-
-/** Returns the kind and name of the object that a key belongs to, or `undefined` if the key does not exist. */
-export async function identify(client: Client, key: string, signal?: AbortSignal): Promise<Known | undefined> {
-  const info = await client.kv.get(key, { codec: bytesCodec, signal });
-  return info && resolveKind(client, guess(info), signal);
-}
+import type { ExplainContext, Kind } from "./explanation.ts";
 
 /** Maximum number of keys scanned in each range when searching for similar names. */
 const maxKeys = 2000;
@@ -76,7 +20,7 @@ export async function findNear({ client, name, signal }: ExplainContext, kind: K
     // Do not suggest keys that the user cannot read.
     const page = await listKeyLeases(client, range, { limit: maxKeys, signal }).catch(ignoreCodes("PERMISSION_DENIED"));
     for (const info of page?.keys ?? []) {
-      const candidate = guess(info);
+      const candidate = guessFromKey(info);
       const distance = distanceOf(candidate.name, root + name) ?? distanceOf(candidate.name, name);
       const id = `${candidate.kind} ${candidate.name}`;
       if (distance !== undefined && !found.has(id)) found.set(id, { guess: candidate, distance });

@@ -1,7 +1,12 @@
 // Explains a service: which instances get no traffic and why, and which recently deregistered or expired. `service show`
 // lists the instances.
-import { inspectLeasedInstances, type LeasedInstance } from "../../../recipes/internal.ts";
-import { instancePrefix, isInstanceOf, readEndpoint } from "../../../recipes/registry/records/endpoint-record.ts";
+import {
+  inspectLeasedInstances,
+  instancePrefix,
+  isInstanceOf,
+  type LeasedInstance,
+  readEndpoint,
+} from "../../../recipes/internal.ts";
 import { formatLeaseId } from "../../../sdk/internal.ts";
 import { shellQuotePositional } from "../../../server/lib/shell-quote.ts";
 import { checkServiceConfig } from "../config-reports.ts";

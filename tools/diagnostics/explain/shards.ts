@@ -1,29 +1,19 @@
 // Explains a set of shards: its members, and the shards that have no owner or no healthy task.
 
-import { watchShards } from "../../../recipes/index.ts";
-import { parseHolder } from "../../../recipes/internal.ts";
-import { type Entry, namedCount, type ShardState, shardKey } from "../../../recipes/shards/layout.ts";
+import {
+  type Entry,
+  isOwnerFailing,
+  namedCount,
+  parseHolder,
+  type ShardState,
+  shardKey,
+  watchShards,
+} from "../../../recipes/internal.ts";
 import { formatLeaseId } from "../../../sdk/internal.ts";
 import { type Finding, finding } from "../finding.ts";
 import { describeHolder, type ExplainContext, type Explanation, maxListed, participantOf } from "./explanation.ts";
 
 const maxFindingsPerCode = 20;
-/** A failure rewrites the owner key. The longest backoff is a minute, and a task that has run for another has recovered. */
-const recoveredAfterMs = 120_000;
-
-const isFailing = ({ failures, value }: Entry, nowMs: number): boolean =>
-  failures > 0 && nowMs - Number(parseHolder(value)?.requestedAt) < recoveredAfterMs;
-
-/** `owned` does not imply that the task is ready, which is not stored. */
-export function statusOf({ count, ids, members, owners }: ShardState, id: string, nowMs: number) {
-  const owner = owners.get(id);
-  if (owner === undefined) return "unowned";
-  const member = owner.member === undefined ? undefined : members.get(owner.member);
-  if (member === undefined) return "leaving";
-  if (member.stuck.includes(id)) return "stuck";
-  if (count !== undefined && !ids.has(id)) return "removed";
-  return isFailing(owner, nowMs) ? "failing" : "owned";
-}
 
 /** Returns `undefined` if the name has no keys. */
 export async function explainShards(context: ExplainContext): Promise<Explanation | undefined> {
@@ -60,7 +50,7 @@ export async function explainShards(context: ExplainContext): Promise<Explanatio
       (member) => finding("problem", "shards.stuck", { who: describe(member), ids: listOf(member.stuck) }),
     ),
     ...bounded(
-      [...owners].filter(([, owner]) => isFailing(owner, nowMs)).sort(([, a], [, b]) => b.failures - a.failures),
+      [...owners].filter(([, owner]) => isOwnerFailing(owner, nowMs)).sort(([, a], [, b]) => b.failures - a.failures),
       ([id, owner]) => finding("warning", "shards.failing", { id, who: describe(owner), failures: owner.failures }),
     ),
   ];

@@ -1,8 +1,6 @@
 // Explains what xDS clients get for a service, by the rules of the xDS server.
 import { isIP } from "node:net";
-import type { ServiceInstance } from "../../../recipes/index.ts";
-import { formatDestination } from "../../../recipes/registry/calls/destination.ts";
-import { envoyFieldsOf } from "../../../recipes/registry/records/envoy-settings.ts";
+import { envoyFieldsOf, formatDestination, type ServiceInstance } from "../../../recipes/internal.ts";
 import { type Instance, toInstance } from "../../discovery/instance.ts";
 import {
   type Backend,

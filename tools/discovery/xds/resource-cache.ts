@@ -2,7 +2,7 @@
 // all of them.
 import { isIP } from "node:net";
 import { isDeepStrictEqual } from "node:util";
-import type { EnvoySettings } from "../../../recipes/registry/records/envoy-settings.ts";
+import type { EnvoySettings } from "../../../recipes/internal.ts";
 import type { Clock, Timer } from "../../../server/lib/clock.ts";
 import { TenantQueue } from "../../../server/lib/collections/tenant-queue.ts";
 import type { Logger } from "../../../server/lib/logger.ts";

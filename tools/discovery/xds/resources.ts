@@ -1,8 +1,13 @@
 // Translates the registry into xDS resources. gRPC clients reject or ignore much that Envoy accepts; DESIGN.md lists the
 // rules that these resources follow.
 import type { JsonObject } from "@bufbuild/protobuf";
-import type { Affinity, EnvoySettings } from "../../../recipes/registry/records/envoy-settings.ts";
-import { groupByZone, weighByShare, type ZoneGroup } from "../../../recipes/registry/resolver/locality.ts";
+import {
+  type Affinity,
+  type EnvoySettings,
+  groupByZone,
+  weighByShare,
+  type ZoneGroup,
+} from "../../../recipes/internal.ts";
 import { integerWeights } from "../integer-weights.ts";
 import { adsSource, connectionManager, socketAddress, typed } from "./bootstrap.ts";
 import { retryHeader } from "./retry-script.ts";

@@ -7,9 +7,9 @@ import type { Clock } from "../../../server/lib/clock.ts";
 import type { Logger } from "../../../server/lib/logger.ts";
 import { raceTimeout } from "../../../server/lib/sleep.ts";
 import { bindHostOf } from "../../../server/lib/system/system-dual-stack.ts";
+import { type Link, linkSockets, resetConnection } from "../../../server/lib/system/system-link.ts";
 import { portOf } from "../../../server/transport/listen-url.ts";
 import { createHostFilter } from "./host-filter.ts";
-import { type Link, linkSockets, resetConnection } from "../../../server/lib/system/system-link.ts";
 import { type Remote, RemoteList, remoteName } from "./remote-list.ts";
 
 export interface TcpGatewayOptions {

@@ -2,9 +2,15 @@
 // it outlives its TTL, and any registry server can take its next heartbeat.
 
 import { createHash } from "node:crypto";
-import { type CheckStatus, type PersistentInstances, Registry } from "../../../../recipes/index.ts";
-import { isAllowed, waitForCluster } from "../../../../recipes/internal.ts";
-import { needsRunOn, warningWeightAnnotation } from "../../../../recipes/registry/records/check-options.ts";
+import {
+  type CheckStatus,
+  isAllowed,
+  needsRunOn,
+  type PersistentInstances,
+  Registry,
+  waitForCluster,
+  warningWeightAnnotation,
+} from "../../../../recipes/internal.ts";
 import { type Client, InvalidArgumentError, op, QuorateError } from "../../../../sdk/index.ts";
 import { dialsOwnMachine } from "../../../../sdk/internal/loopback.ts";
 import { isDenied } from "../../../../sdk/internal.ts";

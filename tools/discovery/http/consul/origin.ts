@@ -3,9 +3,13 @@
 
 import { isIPv6 } from "node:net";
 import { hostname } from "node:os";
-import type { PersistentCheck } from "../../../../recipes/index.ts";
-import { splitAddress } from "../../../../recipes/registry/records/address.ts";
-import { hostProbeTtlMs, needsRunOn, targetOf } from "../../../../recipes/registry/records/check-options.ts";
+import {
+  hostProbeTtlMs,
+  needsRunOn,
+  type PersistentCheck,
+  splitAddress,
+  targetOf,
+} from "../../../../recipes/internal.ts";
 import { dialsOwnMachine } from "../../../../sdk/internal/loopback.ts";
 import type { LocalHost } from "../../local-host.ts";
 import type { HttpRequest } from "../request.ts";

@@ -1,8 +1,7 @@
 // Parses the definitions of services and checks. As in Consul, field names are case-insensitive, `null` means absent, and
 // an unknown field is an error. A field is ignored only if it has no influence on which instances get traffic.
 import { isIP } from "node:net";
-import type { CheckStatus, PersistentCheck } from "../../../../recipes/index.ts";
-import { maxProbeTimeoutMs } from "../../../../recipes/registry/records/check-options.ts";
+import { type CheckStatus, maxProbeTimeoutMs, type PersistentCheck } from "../../../../recipes/internal.ts";
 import { isObject } from "../../../../server/lib/json-fields.ts";
 import type { TaggedAddresses } from "../../instance.ts";
 import { HttpError } from "../response.ts";

@@ -28,6 +28,7 @@ const text = texts({
     token: "Fencing token",
     place: "Position",
     expires: "Expires in",
+    noLease: "No lease",
     release: "Release…",
     releaseOf: (who: string) => `Release the lock held by ${who}`,
     action: "Action",
@@ -51,6 +52,7 @@ const text = texts({
     token: "防护令牌（fencing token）",
     place: "排队序号",
     expires: "剩余 TTL",
+    noLease: "无租约",
     release: "释放……",
     releaseOf: (who) => `释放 ${who} 持有的锁`,
     action: "操作",
@@ -77,7 +79,12 @@ export function LockPage({ name }: { readonly name: string }): JSX.Element {
       <Progress error={error} loadedAtMs={loadedAtMs} />
       {value?.lines.length === 0 && <EmptyState title={t.free} />}
       {value?.lines.map((line) => (
-        <Line key={line.kind} line={line} elapsedMs={elapsedMs} onRelease={setReleased} />
+        <Line
+          key={line.holders[0]?.key === name ? "single key" : "queue"}
+          line={line}
+          elapsedMs={elapsedMs}
+          onRelease={setReleased}
+        />
       ))}
       {value !== undefined && <Earlier detail={value} elapsedMs={elapsedMs} />}
       {value !== undefined && (
@@ -130,7 +137,7 @@ function Line({ line, elapsedMs, onRelease }: LineProps): JSX.Element {
   const expires: Column<ContenderInfo> = {
     title: t.expires,
     isMinor: true,
-    cell: ({ remainingMs }) => duration(Math.max(0, remainingMs - elapsedMs)),
+    cell: ({ remainingMs }) => (remainingMs === undefined ? t.noLease : duration(Math.max(0, remainingMs - elapsedMs))),
   };
   const action: Column<ContenderInfo> = {
     title: t.action,

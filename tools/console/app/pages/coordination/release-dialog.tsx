@@ -56,10 +56,11 @@ export interface ReleaseDialogProps {
 
 export function ReleaseDialog({ name, contender, onClose }: ReleaseDialogProps): JSX.Element {
   const { key, token, leaseId, host } = contender;
-  const lease = useLoaded<LeaseView>(pathTo("leases", leaseId));
+  const hasLease = contender.ttlMs !== undefined;
+  const lease = useLoaded<LeaseView>(hasLease ? pathTo("leases", leaseId) : undefined);
   // Only the Quorate recipes store holder metadata, and they always watch their lock key.
   const isWatching = host !== undefined;
-  const [scope, setScope] = useState<ReleaseRequest["scope"]>(isWatching ? "key" : "lease");
+  const [scope, setScope] = useState<ReleaseRequest["scope"]>(isWatching || !hasLease ? "key" : "lease");
   const { isBusy, error, send } = useMutation();
   const keys = (lease.value?.keys ?? []).filter((other) => other.key !== key);
   // The count is unknown if the user cannot read all attached keys.
@@ -87,20 +88,31 @@ export function ReleaseDialog({ name, contender, onClose }: ReleaseDialogProps):
               <small>{isWatching ? t.keyHint : t.keyHintOthers}</small>
             </span>
           </label>
-          <label>
-            <input type="radio" name="scope" checked={scope === "lease"} onChange={() => setScope("lease")} />
-            <span>
-              {t.lease}
-              <small>
-                {keyCount === undefined ? t.leaseHidden : keyCount === 0 ? t.leaseAlone : t.leaseHint(count(keyCount))}
-              </small>
-            </span>
-          </label>
+          {hasLease && (
+            <label>
+              <input type="radio" name="scope" checked={scope === "lease"} onChange={() => setScope("lease")} />
+              <span>
+                {t.lease}
+                <small>
+                  {keyCount === undefined
+                    ? t.leaseHidden
+                    : keyCount === 0
+                      ? t.leaseAlone
+                      : t.leaseHint(count(keyCount))}
+                </small>
+              </span>
+            </label>
+          )}
         </fieldset>
         {scope === "lease" && lease.value !== undefined && <KeyList lease={{ ...lease.value, keys, keyCount }} />}
         <ErrorNotice error={lease.error ?? error} loadedAtMs={0} />
         {scope === "lease" && error?.code === "FORBIDDEN" && <OwnerHint />}
-        <ConfirmButtons label={t.confirm} disabled={isBusy || !lease.value} onConfirm={release} onCancel={onClose} />
+        <ConfirmButtons
+          label={t.confirm}
+          disabled={isBusy || (hasLease && !lease.value)}
+          onConfirm={release}
+          onCancel={onClose}
+        />
       </div>
     </Dialog>
   );

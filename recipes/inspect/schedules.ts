@@ -1,0 +1,49 @@
+// Finds the schedules that have a leader. The store has no index of them, so they are found through their elections.
+
+import type { Client } from "../../sdk/index.ts";
+import { mapConcurrently } from "../../sdk/internal/map-concurrently.ts";
+import { ignoreDenial } from "../../sdk/internal.ts";
+import { overdueAfterMs } from "../internal/run-monitor.ts";
+import { decodeCandidate, decodeRecord, nextSlotOf, type ScheduleRecord } from "../jobs/schedule-record.ts";
+import { lenientText } from "../ownership/contenders.ts";
+import type { LockEntry } from "./lock-line.ts";
+import { findLocks, type LeaseScan } from "./lock-scan.ts";
+
+export interface ScheduleState {
+  readonly name: string;
+  /** The first slot that has not been run. */
+  readonly nextSlot: Date | undefined;
+  /** Whether the last run exceeded its `runTimeout`. */
+  readonly hasTimedOut: boolean;
+  /** The run that the leader has in progress. */
+  readonly running: { readonly by: string; readonly startedAt: Date; readonly overdueAfterMs: number } | undefined;
+}
+
+const maxNames = 5000;
+const maxConcurrentRequests = 32;
+
+export async function findSchedules(
+  client: Client,
+  signal: AbortSignal,
+): Promise<Pick<LeaseScan, "isTruncated" | "denial"> & { readonly schedules: readonly ScheduleState[] }> {
+  const { locks, isTruncated, denial } = await findLocks(client, signal);
+  const led = locks.filter(({ holders }) => holders[0]!.kind === "mutex");
+  const schedules = await mapConcurrently(led.slice(0, maxNames), maxConcurrentRequests, async ({ name, holders }) => {
+    // A role on the prefix of a lock does not cover its name.
+    const stored = await client.kv.get(name, { signal, codec: lenientText }).catch(ignoreDenial);
+    const record = decodeRecord(stored?.value);
+    return record.pattern === undefined || record.since === undefined ? [] : [toState(name, record, holders[0]!)];
+  });
+  return { schedules: schedules.flat(), isTruncated: isTruncated || led.length > maxNames, denial };
+}
+
+function toState(name: string, record: ScheduleRecord, { info, value }: LockEntry): ScheduleState {
+  const { run } = record;
+  // The record of a run that crashed also says `running`, but it is older than the leader's campaign or from another process.
+  const isRunning =
+    run?.state === "running" && run.by === `${info?.host} ${info?.pid}` && run.startedAt >= info!.requestedAt;
+  const running = isRunning
+    ? { by: run.by, startedAt: run.startedAt, overdueAfterMs: overdueAfterMs(decodeCandidate(value)?.runTimeoutMs) }
+    : undefined;
+  return { name, nextSlot: nextSlotOf(record), hasTimedOut: record.timedOut === true, running };
+}

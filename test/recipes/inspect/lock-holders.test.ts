@@ -1,0 +1,128 @@
+// Real contenders of every kind come and go. Each tool must name as holders exactly those whose acquisition has returned.
+import assert from "node:assert/strict";
+import { Election, Mutex, openSession, ReadWriteLock, Semaphore, type Session } from "../../../recipes/index.ts";
+import { findLocksBelow } from "../../../recipes/inspect/lock-scan.ts";
+import { type Client, connect } from "../../../sdk/index.ts";
+import { createRandom } from "../../../server/lib/random.ts";
+import { systemClock } from "../../../server/lib/system/system-clock.ts";
+import { LockView } from "../../../tools/console/live/lock-view.ts";
+import { explain } from "../../../tools/diagnostics/index.ts";
+import { lenientLiveness } from "../../sdk/harness.ts";
+import { testEachStore } from "../../support/each-store.ts";
+import { searchSeed } from "../../support/seed.ts";
+import { waitFor } from "../../support/wait.ts";
+
+type Join = (client: Client, name: string, session: Session) => Promise<unknown>;
+
+const permit =
+  (permits: number, previousPermits: number): Join =>
+  (client, name, session) =>
+    new Semaphore(client, name, { permits, previousPermits, session }).acquire();
+
+const joins = {
+  mutex: (client, name, session) => new Mutex(client, name, { session }).acquire(),
+  election: (client, name, session) => new Election(client, name, { session }).campaign("candidate"),
+  read: (client, name, session) => new ReadWriteLock(client, name, { session }).read.acquire(),
+  write: (client, name, session) => new ReadWriteLock(client, name, { session }).write.acquire(),
+  oneOfThree: permit(3, 1),
+  oneOfOne: permit(1, 3),
+} satisfies { [kind: string]: Join };
+
+const mixes: readonly (readonly (keyof typeof joins)[])[] = [
+  ["oneOfThree", "oneOfOne"],
+  ["read", "read", "write"],
+  ["mutex", "election"],
+  ["mutex", "read", "oneOfThree"],
+  ["election", "write", "read", "oneOfThree", "oneOfOne"],
+];
+
+interface Party {
+  readonly session: Session;
+  readonly id: string;
+  isHolder: boolean;
+}
+
+const idsOf = (entries: readonly { readonly leaseId: bigint }[]) => entries.map(({ leaseId }) => leaseId.toString(16));
+
+/** The lease IDs of the holders and the waiters, as each tool shows them. */
+async function readViews(client: Client, name: string) {
+  const { signal } = new AbortController();
+  const view = new LockView(client, "", systemClock);
+  const ofLines = (lines: readonly Awaited<ReturnType<typeof findLocksBelow>>["locks"][number][]) => {
+    const own = lines.filter((line) => line.name === name);
+    return [idsOf(own.flatMap(({ holders }) => holders)), idsOf(own.flatMap(({ waiters }) => waiters))];
+  };
+  const lock = await explain(client, "lock", name);
+  const { parties } = lock.isThere ? lock : await explain(client, "election", name);
+  return {
+    list: ofLines((await view.all.get()).locks),
+    page: ofLines(await view.scan(name, signal)),
+    limitedUser: ofLines((await findLocksBelow(client, [""], { maxKeys: 1000, signal })).locks),
+    explain: ["present", "waiting"].map((role) =>
+      parties.filter((party) => party.role === role).map(({ leaseId }) => leaseId ?? "0"),
+    ),
+  };
+}
+
+async function assertViews(client: Client, name: string, expected: readonly string[][], trail: string): Promise<void> {
+  for (const [tool, shown] of Object.entries(await readViews(client, name)))
+    assert.deepEqual(shown, expected, `${tool} after ${trail}`);
+}
+
+testEachStore("every tool shows the holders whose acquisitions have returned", async ({ endpoint }) => {
+  await using client = await connect({ endpoints: endpoint, ...lenientLiveness });
+  const seed = searchSeed();
+  const random = createRandom(seed);
+  for (const [index, mix] of mixes.entries()) {
+    const name = `locks/${index}`;
+    const line: Party[] = [];
+    const trail = [`seed ${seed}`];
+    await client.kv.put(`${name}/data`, "unrelated");
+    await using _nested = await new Mutex(client, `${name}/write`).acquire();
+    for (let step = 0; step < 12; step++) {
+      if (line.length > 2 && random.below(3) === 0) {
+        const place = random.below(line.length);
+        trail.push(`leave ${place}`);
+        await line.splice(place, 1)[0]!.session.close();
+      } else {
+        const kind = mix[random.below(mix.length)]!;
+        trail.push(kind);
+        const session = await openSession(client, { ttl: "5m" });
+        const party: Party = { session, id: session.id.toString(16), isHolder: false };
+        line.push(party);
+        // Closing the session rejects a waiting acquisition.
+        joins[kind](client, name, session).then(
+          () => (party.isHolder = true),
+          () => undefined,
+        );
+      }
+      const ids = (isHolder: boolean) => line.filter((party) => party.isHolder === isHolder).map(({ id }) => id);
+      await waitFor(`the recipes agree with inspect after ${trail}`, async () => {
+        const { holders, waiters } = await new Semaphore(client, name, { permits: 1 }).inspect();
+        return `${idsOf(holders)} ${idsOf(waiters)}` === `${ids(true)} ${ids(false)}`;
+      });
+      await assertViews(client, name, [ids(true), ids(false)], trail.join(", "));
+    }
+    for (const { session } of line.reverse()) await session.close();
+  }
+});
+
+testEachStore("every tool shows a holder whose key has lost its lease", async ({ endpoint }) => {
+  await using client = await connect({ endpoints: endpoint, ...lenientLiveness });
+  const [first, second] = [await client.lease.grant({ ttl: "5m" }), await client.lease.grant({ ttl: "5m" })];
+  for (const { id } of [first, second]) await client.kv.put(`jobs/${id.toString(16)}`, "", { leaseId: id });
+  await client.kv.put(`jobs/${first.id.toString(16)}`, "");
+  await assertViews(client, "jobs", [["0"], [second.id.toString(16)]], "an overwrite");
+});
+
+testEachStore("a permit without a limit of its own has the shared limit", async ({ endpoint }) => {
+  await using client = await connect({ endpoints: endpoint, ...lenientLiveness });
+  await client.kv.put("pool/permits", "\0\0\0\x02");
+  const ids: string[] = [];
+  for (const key of ["c", "b", "a"]) {
+    const { id } = await client.lease.grant({ ttl: "5m" });
+    await client.kv.put(`pool/holders/${key}`, "", { leaseId: id });
+    ids.push(id.toString(16));
+  }
+  await assertViews(client, "pool", [ids.slice(0, 2), ids.slice(2)], "three foreign permits");
+});
