@@ -1,4 +1,4 @@
-// Enforces the structure of the source tree: layers (see server/DESIGN.md), purity of the core, function length,
+// Enforces the structure of the source tree: layers (see docs/architecture.md), purity of the core, function length,
 // lint and up-to-date generated code.
 import assert from "node:assert/strict";
 import { execFileSync, spawnSync } from "node:child_process";
@@ -11,391 +11,117 @@ import { API } from "typescript/sync";
 import { repositoryRoot } from "./support/paths.ts";
 import { requires } from "./support/requirements.ts";
 
-type Rule = { readonly prefix: string; readonly may: readonly string[] };
-
-// The first rule whose prefix matches a file lists what the file may import: path prefixes, "package:NAME",
-// "node:NAME", or "node:" for all built-in modules. A file may always import from its own module.
-const rules: readonly Rule[] = [
-  // The server shares the SDK's timers, deferred promises, readers of input and escaping through these files.
-  { prefix: "server/lib/clock.ts", may: ["sdk/internal/clock.ts"] },
-  { prefix: "server/lib/sleep.ts", may: ["sdk/internal/clock.ts"] },
-  { prefix: "server/lib/abort.ts", may: ["sdk/internal/abort.ts"] },
-  { prefix: "server/lib/json-fields.ts", may: ["sdk/internal/json-fields.ts"] },
-  { prefix: "server/lib/escape-controls.ts", may: ["sdk/internal/escape-controls.ts"] },
-  { prefix: "server/lib/shell-quote.ts", may: ["sdk/internal/shell-quote.ts"] },
-  { prefix: "server/lib/user-input.ts", may: ["sdk/internal/"] },
-  { prefix: "server/lib/system/system-clock.ts", may: ["sdk/internal/clock.ts", "node:"] },
-  {
-    prefix: "server/lib/system/",
-    may: ["server/lib/", "sdk/internal/own-address.ts", "sdk/internal/server-name.ts", "node:"],
-  },
-  // crc32 and isUtf8 are pure functions. Other Node.js APIs are used only in system-* files.
-  { prefix: "server/lib/crc32.ts", may: ["node:zlib"] },
-  { prefix: "server/lib/lossless-utf8.ts", may: ["node:buffer"] },
-  { prefix: "server/lib/foreign-requests.ts", may: ["node:net", "sdk/internal/loopback.ts"] },
-  { prefix: "server/lib/metrics/prometheus-metrics.ts", may: ["server/lib/", "node:", "package:prom-client"] },
-  { prefix: "server/lib/", may: ["server/lib/"] },
-  { prefix: "server/core/raft/", may: ["server/lib/"] },
-  { prefix: "server/core/storage/lmdb-", may: ["server/core/storage/", "server/lib/", "node:", "package:lmdb"] },
-  { prefix: "server/core/storage/", may: ["server/lib/", "node:"] },
-  { prefix: "server/backup/bbolt/", may: ["server/lib/"] },
-  {
-    prefix: "server/backup/s3-store.ts",
-    may: ["server/backup/", "node:", "package:@aws-sdk/client-s3", "package:@aws-sdk/lib-storage"],
-  },
-  {
-    prefix: "server/backup/s3-agents.ts",
-    may: [
-      "server/lib/user-input.ts",
-      "sdk/internal/loopback.ts",
-      "node:",
-      "package:agent-base",
-      "package:http-proxy-agent",
-      "package:https-proxy-agent",
-    ],
-  },
-  { prefix: "server/core/wal/", may: ["server/core/raft/", "server/lib/", "node:"] },
-  { prefix: "server/core/state/command-codec.ts", may: ["server/core/storage/", "server/lib/", "proto/gen/"] },
-  { prefix: "server/core/state/cluster/member-codec.ts", may: ["proto/gen/"] },
-  { prefix: "server/core/state/auth/auth-command-codec.ts", may: ["server/lib/", "proto/gen/"] },
-  { prefix: "server/core/state/auth/user-role-codec.ts", may: ["server/lib/", "proto/gen/"] },
-  { prefix: "server/core/state/", may: ["server/core/storage/", "server/lib/", "node:zlib", "node:crypto"] },
-  {
-    prefix: "server/pki/",
-    may: [
-      "sdk/internal/own-address.ts",
-      "sdk/internal/atomic-file.ts",
-      "sdk/internal/loopback.ts",
-      "server/peers/line-reader.ts",
-      "server/peers/peer-listener.ts",
-      "package:jose",
-      "server/core/replica/",
-      "server/core/state/",
-      "server/transport/",
-      "server/lib/",
-      "node:",
-    ],
-  },
-  { prefix: "server/core/watch/", may: ["server/core/state/", "server/lib/"] },
-  {
-    prefix: "server/peers/",
-    may: [
-      "sdk/internal/own-address.ts",
-      "server/core/replica/",
-      "server/core/raft/",
-      "server/core/wal/",
-      "server/core/state/",
-      "server/transport/",
-      "server/lib/",
-      "node:",
-    ],
-  },
-  {
-    prefix: "server/core/replica/",
-    may: [
-      "sdk/internal/heap.ts",
-      "sdk/internal/loopback.ts",
-      "server/core/raft/",
-      "server/core/wal/",
-      "server/core/state/",
-      "server/core/storage/",
-      "server/lib/",
-    ],
-  },
-  {
-    prefix: "server/backup/",
-    may: [
-      "server/core/replica/",
-      "server/core/state/",
-      "server/core/storage/",
-      "server/backup/bbolt/",
-      "server/lib/",
-      "node:",
-    ],
-  },
-  {
-    prefix: "server/transport/tls/",
-    may: [
-      "server/transport/",
-      "server/lib/",
-      "node:",
-      "package:@peculiar/x509",
-      "package:reflect-metadata",
-      "package:ipaddr.js",
-    ],
-  },
-  {
-    prefix: "server/transport/grpc/pipeline",
-    may: ["server/transport/", "server/lib/", "proto/gen/quoratepb/pipeline.ts", "package:nice-grpc-common"],
-  },
-  { prefix: "server/transport/", may: ["server/lib/", "node:", "package:nice-grpc-common", "package:nice-grpc"] },
-  { prefix: "server/services/debug/pprof-format.ts", may: ["node:", "package:pprof-format"] },
-  {
-    prefix: "server/services/grpc/",
-    may: [
-      "server/services/",
-      "server/pki/",
-      "server/backup/",
-      "server/core/replica/",
-      "server/core/watch/",
-      "server/core/state/",
-      "server/transport/",
-      "server/lib/",
-      "proto/gen/",
-      "package:nice-grpc",
-      "package:nice-grpc-common",
-      "package:@grpc/grpc-js",
-    ],
-  },
-  {
-    prefix: "server/services/gateway/",
-    may: [
-      "server/services/",
-      "server/transport/",
-      "server/lib/",
-      "proto/gen/",
-      "package:nice-grpc-common",
-      "package:@bufbuild/protobuf",
-      "node:",
-    ],
-  },
-  {
-    prefix: "server/services/auth/",
-    may: [
-      "server/core/replica/",
-      "server/core/state/",
-      "server/transport/",
-      "server/lib/",
-      "proto/gen/",
-      "package:nice-grpc-common",
-      "package:bcryptjs",
-      "package:jose",
-      "node:",
-    ],
-  },
-  {
-    prefix: "server/services/",
-    may: [
-      "sdk/internal/loopback.ts",
-      "sdk/internal/redact-url.ts",
-      "server/services/",
-      "server/core/replica/",
-      "server/core/watch/",
-      "server/core/state/",
-      "server/transport/",
-      "server/lib/",
-      "proto/gen/",
-      "package:nice-grpc-common",
-      "node:",
-    ],
-  },
-  {
-    prefix: "tools/proxy/",
-    may: [
-      "sdk/internal/own-address.ts",
-      "server/services/auth/rpc-path.ts",
-      "server/services/grpc/errors.ts",
-      "server/services/grpc/request-stream.ts",
-      "server/services/grpc/response-stream.ts",
-      "server/services/http/http-access.ts",
-      "server/transport/",
-      "server/lib/",
-      "sdk/index.ts",
-      "proto/gen/",
-      "package:nice-grpc",
-      "package:nice-grpc-common",
-      "node:",
-    ],
-  },
-  {
-    prefix: "tools/discovery/dns/",
-    may: ["sdk/index.ts", "tools/discovery/", "server/lib/", "package:dns-packet", "package:ipaddr.js", "node:"],
-  },
-  {
-    prefix: "tools/discovery/xds/",
-    may: [
-      "recipes/registry/calls/destination.ts",
-      "recipes/registry/records/envoy-settings.ts",
-      "recipes/registry/resolver/locality.ts",
-      "sdk/internal/abort.ts",
-      "server/lib/",
-      "package:@bufbuild/protobuf",
-      "package:@grpc/grpc-js",
-      "package:nice-grpc",
-      "node:",
-    ],
-  },
-  {
-    prefix: "tools/discovery/",
-    may: [
-      "sdk/index.ts",
-      "recipes/index.ts",
-      "recipes/registry/records/address.ts",
-      "recipes/registry/records/check-options.ts",
-      "sdk/internal/loopback.ts",
-      "sdk/internal/own-address.ts",
-      "server/lib/",
-      "node:",
-    ],
-  },
-  {
-    prefix: "tools/console/app/",
-    may: [
-      "tools/console/shared/",
-      "server/lib/shell-quote.ts",
-      "sdk/internal/backoff.ts",
-      "package:diff",
-      "package:jsonc-parser",
-      "package:preact",
-      "package:@preact/signals",
-    ],
-  },
-  { prefix: "tools/console/shared/", may: ["tools/diagnostics/history-types.ts"] },
-  {
-    prefix: "tools/console/",
-    may: [
-      "sdk/index.ts",
-      "recipes/index.ts",
-      "tools/diagnostics/",
-      "server/lib/",
-      "proto/gen/etcdserverpb/rpc.ts",
-      "package:@hono/node-server",
-      "package:hono",
-      "package:zod",
-      "recipes/config/document-errors.ts",
-      "recipes/config/yaml.ts",
-      "node:",
-    ],
-  },
-  { prefix: "tools/diagnostics/attribution.ts", may: ["tools/diagnostics/", "sdk/", "proto/gen/"] },
-  { prefix: "tools/diagnostics/credentials.ts", may: ["sdk/", "proto/gen/"] },
-  {
-    prefix: "tools/diagnostics/explain/xds.ts",
-    may: [
-      "recipes/",
-      "tools/discovery/instance.ts",
-      "tools/discovery/xds/selection.ts",
-      "tools/discovery/xds/service-settings.ts",
-      "node:",
-    ],
-  },
-  { prefix: "tools/diagnostics/", may: ["sdk/", "recipes/", "server/lib/", "node:"] },
-  {
-    prefix: "server/testing/",
-    may: ["server/", "sdk/internal/heap.ts", "sdk/internal/warn.ts", "sdk/index.ts", "node:"],
-  },
-  {
-    prefix: "tools/cli/",
-    may: [
-      "server/",
-      "tools/",
-      "sdk/",
-      "recipes/",
-      "proto/gen/etcdserverpb/rpc.ts",
-      "proto/gen/quoratepb/",
-      "package:yargs",
-      "package:@exodus/bytes",
-      "package:mustache",
-      "package:string-width",
-      "package:@inquirer/password",
-      "package:cross-spawn",
-      "package:koffi",
-      "node:",
-    ],
-  },
-  {
-    prefix: "server/lifecycle/datadir/",
-    may: [
-      "server/config.ts",
-      "server/peers/",
-      "server/core/wal/",
-      "server/core/raft/",
-      "server/core/state/",
-      "server/core/storage/",
-      "server/lib/",
-      "node:",
-    ],
-  },
-  {
-    prefix: "server/lifecycle/bootstrap/",
-    may: [
-      "sdk/internal/own-address.ts",
-      "server/transport/listen-url.ts",
-      "server/pki/",
-      "server/config.ts",
-      "server/peers/",
-      "server/core/wal/",
-      "server/core/raft/",
-      "server/core/state/",
-      "server/core/storage/",
-      "server/lib/",
-      "node:",
-      "server/lifecycle/datadir/",
-      "server/core/replica/",
-      "server/backup/",
-      "server/backup/bbolt/",
-    ],
-  },
-  {
-    prefix: "server/member/",
-    may: [
-      "server/pki/",
-      "server/config.ts",
-      "server/peers/",
-      "server/core/wal/",
-      "server/core/raft/",
-      "server/core/state/",
-      "server/core/storage/",
-      "server/lib/",
-      "node:",
-      "server/lifecycle/datadir/",
-      "server/core/replica/",
-      "server/backup/",
-      "server/backup/bbolt/",
-      "server/lifecycle/bootstrap/",
-      "server/services/",
-      "server/transport/",
-      "server/core/watch/",
-      "server/version.ts",
-      "package:nice-grpc-common",
-    ],
-  },
-  { prefix: "server/embedded.ts", may: ["server/", "sdk/index.ts", "sdk/internal/warn.ts"] },
-  { prefix: "server/", may: ["server/", "node:"] },
-  { prefix: "sdk/internal/text.ts", may: ["package:@exodus/bytes", "node:buffer"] },
-  {
-    prefix: "sdk/",
-    may: ["proto/gen/", "package:@grpc/grpc-js", "package:nice-grpc", "package:nice-grpc-common", "node:"],
-  },
-  {
-    prefix: "recipes/config/releases/",
-    may: ["sdk/index.ts", "sdk/internal/", "package:@cfworker/json-schema", "package:jose", "node:"],
-  },
-  {
-    prefix: "recipes/config/",
-    may: ["sdk/index.ts", "sdk/internal/", "package:@cfworker/json-schema", "package:yaml", "node:"],
-  },
-  // Examples import the package by name, as users do.
-  { prefix: "recipes/examples/", may: ["package:", "node:"] },
-  { prefix: "recipes/nestjs/", may: ["package:@nestjs/common", "package:@nestjs/core", "node:"] },
-  { prefix: "recipes/fastify/", may: ["package:fastify"] },
-  {
-    prefix: "recipes/jobs/",
-    may: ["sdk/index.ts", "sdk/internal/", "recipes/", "package:croner", "node:"],
-  },
-  { prefix: "recipes/", may: ["sdk/index.ts", "sdk/internal/", "package:@grpc/grpc-js", "node:"] },
-  { prefix: "proto/gen/", may: ["proto/gen/", "package:@bufbuild/protobuf", "package:nice-grpc-common"] },
-  { prefix: "test/", may: ["server/", "tools/", "sdk/", "recipes/", "proto/gen/", "package:", "node:"] },
+/** Small utilities, which the server and the tools share with the SDK. */
+const lib = ["server/lib/", "sdk/internal/"];
+const core = [...lib, "server/core/"];
+const client = [...lib, "sdk/index.ts", "sdk/internal.ts"];
+const startup = [...core, "server/config.ts", "server/backup/", "server/peers/", "server/pki/", "server/transport/"];
+const member = [
+  ...startup,
+  "server/services/",
+  "server/version.ts",
+  "server/lifecycle/bootstrap/",
+  "server/lifecycle/datadir/",
 ];
 
-/** Packages that only the listed files may import. */
+/**
+ * The layers, each with the paths that it may import besides its own. A file belongs to the longest path that it starts
+ * with. The linter cannot state this, because it matches the text of an import, in which `../lib/` may be any of three.
+ */
+const layers: { readonly [path: string]: readonly string[] } = {
+  "proto/gen/": [],
+  "sdk/": ["proto/gen/"],
+  "recipes/": ["sdk/index.ts", "sdk/internal.ts", "sdk/internal/"],
+  // Examples import the package by name, as users do.
+  "recipes/examples/": [],
+  "server/lib/": lib,
+  "server/core/raft/": lib,
+  "server/core/storage/": lib,
+  "server/core/wal/": [...lib, "server/core/raft/"],
+  "server/core/state/": [...lib, "server/core/storage/", "proto/gen/"],
+  "server/core/watch/": [...lib, "server/core/state/"],
+  "server/core/replica/": [
+    ...lib,
+    "server/core/raft/",
+    "server/core/storage/",
+    "server/core/wal/",
+    "server/core/state/",
+  ],
+  "server/transport/": [...lib, "proto/gen/"],
+  "server/backup/bbolt/": lib,
+  "server/backup/": [...core, "server/backup/bbolt/"],
+  "server/peers/": [...core, "server/transport/"],
+  "server/pki/": [...core, "server/transport/", "server/peers/"],
+  "server/services/": [...core, "server/transport/", "server/pki/", "server/backup/", "proto/gen/"],
+  "server/lifecycle/datadir/": [...core, "server/config.ts", "server/peers/"],
+  "server/lifecycle/bootstrap/": [...startup, "server/lifecycle/datadir/"],
+  "server/member/": member,
+  "server/lifecycle/": [...member, "server/member/"],
+  "server/": [...client, "server/"],
+  "tools/proxy/": [...client, "server/transport/", "server/services/", "proto/gen/"],
+  "tools/discovery/": [...client, "recipes/internal.ts"],
+  "tools/diagnostics/": [...lib, "sdk/", "recipes/internal.ts", "tools/discovery/", "proto/gen/"],
+  "tools/console/shared/": ["tools/diagnostics/history-types.ts"],
+  "tools/console/app/": ["tools/console/shared/", "server/lib/shell-quote.ts", "sdk/internal/backoff.ts"],
+  "tools/console/": [...client, "recipes/internal.ts", "tools/diagnostics/", "tools/console/shared/", "proto/gen/"],
+  "tools/cli/": ["sdk/", "recipes/internal.ts", "server/", "tools/", "proto/gen/"],
+  "test/": [""],
+};
+
+/** The paths that may import each package. */
 const packageHomes: { readonly [name: string]: readonly string[] } = {
+  "@aws-sdk/client-s3": ["server/backup/s3-store.ts"],
+  "@aws-sdk/lib-storage": ["server/backup/s3-store.ts"],
+  "@bufbuild/protobuf": ["proto/gen/", "server/services/gateway/", "tools/discovery/xds/"],
+  "@cfworker/json-schema": ["recipes/config/"],
+  "@exodus/bytes": ["sdk/internal/text.ts", "tools/cli/"],
+  "@grpc/grpc-js": ["sdk/", "recipes/registry/", "tools/discovery/xds/"],
+  "@hono/node-server": ["tools/console/"],
+  "@inquirer/password": ["tools/cli/"],
+  "@nestjs/common": ["recipes/nestjs/"],
+  "@nestjs/core": ["recipes/nestjs/"],
+  "@peculiar/x509": ["server/transport/tls/"],
+  "@preact/signals": ["tools/console/app/"],
+  "agent-base": ["server/backup/s3-agents.ts"],
   bcryptjs: ["server/services/auth/password-worker.ts"],
+  croner: ["recipes/jobs/"],
+  "cross-spawn": ["tools/cli/"],
+  diff: ["tools/console/app/"],
+  "dns-packet": ["tools/discovery/dns/"],
+  fastify: ["recipes/fastify/"],
+  hono: ["tools/console/", "tools/discovery/http/route.ts"],
+  "http-proxy-agent": ["server/backup/s3-agents.ts"],
+  "https-proxy-agent": ["server/backup/s3-agents.ts"],
+  "ipaddr.js": ["server/transport/tls/", "tools/discovery/dns/"],
   jose: ["server/services/auth/jwt-tokens.ts", "server/pki/recovery.ts", "recipes/config/releases/release-secrets.ts"],
+  "jsonc-parser": ["tools/console/app/"],
+  koffi: ["tools/cli/"],
   lmdb: ["server/core/storage/lmdb-"],
+  mustache: ["tools/cli/"],
+  "nice-grpc": ["sdk/", "server/transport/", "server/services/grpc/", "tools/discovery/xds/", "tools/proxy/"],
+  "nice-grpc-common": ["proto/gen/", "sdk/", "server/transport/", "server/services/", "server/member/", "tools/proxy/"],
+  "pprof-format": ["server/services/debug/pprof-format.ts"],
+  preact: ["tools/console/app/"],
   "prom-client": ["server/lib/metrics/prometheus-metrics.ts"],
-  yargs: ["tools/cli/"],
+  "reflect-metadata": ["server/transport/tls/"],
+  "string-width": ["tools/cli/"],
   yaml: ["recipes/config/yaml.ts"],
+  yargs: ["tools/cli/"],
+  zod: ["tools/console/"],
+};
+
+/** Code that the simulator or a browser runs, with the only modules of Node.js that it may import: their pure functions. */
+const pureBuiltIns: { readonly [path: string]: readonly string[] | "any" } = {
+  "server/lib/": ["node:buffer", "node:net", "node:zlib"],
+  "server/lib/system/": "any",
+  "server/lib/metrics/prometheus-metrics.ts": "any",
+  "server/core/raft/": [],
+  "server/core/state/": ["node:crypto", "node:zlib"],
+  "server/core/watch/": [],
+  "server/core/replica/": [],
+  "server/backup/bbolt/": [],
+  "tools/console/shared/": [],
+  "tools/console/app/": [],
 };
 
 const pureModules = ["server/core/raft/", "server/core/state/", "server/core/watch/"];
@@ -417,7 +143,6 @@ const topLevel = [
   "recipes",
   "proto",
   "test",
-  "findings",
   "scripts",
   "docs",
   "README.md",
@@ -462,49 +187,32 @@ function importsOf(file: string): string[] {
   return found;
 }
 
-/**
- * Returns the module of a file, such as `server/core/raft`, `sdk` or `test`. Files directly in server/ belong to `server`.
- */
-function moduleOf(file: string): string {
-  const parts = dirname(file).split("/");
-  if (parts[0] !== "server" && parts[0] !== "tools") return parts[0] ?? "";
-  const isNested = parts[1] === "core" || parts[1] === "lifecycle" || parts[2] === "bbolt";
-  return parts.slice(0, isNested ? 3 : 2).join("/");
-}
+/** Returns the longest path in `table` that `file` starts with. */
+const pathIn = (table: object, file: string): string | undefined =>
+  Object.keys(table)
+    .filter((path) => file.startsWith(path))
+    .sort((a, b) => b.length - a.length)[0];
 
-function allows(rule: Rule, file: string, target: string): boolean {
-  if (!target.includes(":") && moduleOf(target) === moduleOf(file)) return true;
-  if (target === "sdk/internal/backoff.ts" || target === "sdk/internal/renewable-certificate.ts") return true;
-  if (target.endsWith("/internal.ts") && rule.may.includes(target.replace("internal", "index"))) return true;
-  if (target === "sdk/internal/clock.ts" && rule.may.includes("sdk/index.ts")) return true;
-  return rule.may.some((allowed) => {
-    if (allowed === "package:" || allowed === "node:") return target.startsWith(allowed);
-    if (allowed.includes(":")) return target === allowed;
-    return target.startsWith(allowed);
-  });
+function mayImport(file: string, target: string): boolean {
+  const startsWithAny = (text: string, paths: readonly string[] = []) => paths.some((path) => text.startsWith(path));
+  if (target.startsWith("package:"))
+    return startsWithAny(file, [
+      "test/",
+      "recipes/examples/",
+      ...(packageHomes[target.slice("package:".length)] ?? []),
+    ]);
+  if (target.startsWith("node:")) {
+    const allowed = pureBuiltIns[pathIn(pureBuiltIns, file) ?? ""] ?? "any";
+    return allowed === "any" || allowed.includes(target);
+  }
+  const layer = pathIn(layers, file);
+  return textOf.has(target) && (pathIn(layers, target) === layer || startsWithAny(target, layers[layer ?? ""]));
 }
 
 test("imports follow the layers", () => {
-  const broken: string[] = [];
-  for (const file of sources) {
-    const rule = rules.find((candidate) => file.startsWith(candidate.prefix));
-    assert(rule !== undefined, `no rule for ${file}`);
-    for (const target of importsOf(file)) {
-      if (!target.includes(":") && !textOf.has(target)) broken.push(`${file} imports ${target}, which does not exist`);
-      else if (!allows(rule, file, target)) broken.push(`${file} may not import ${target}`);
-    }
-  }
-  assert.deepEqual(broken, []);
-});
-
-test("restricted packages are imported only by their home files", () => {
-  const broken: string[] = [];
-  for (const file of sources.filter((name) => !name.startsWith("test/"))) {
-    for (const target of importsOf(file)) {
-      const homes = packageHomes[target.replace("package:", "")];
-      if (homes !== undefined && !homes.some((home) => file.startsWith(home))) broken.push(`${file} imports ${target}`);
-    }
-  }
+  const broken = sources.flatMap((file) =>
+    importsOf(file).flatMap((target) => (mayImport(file, target) ? [] : [`${file} may not import ${target}`])),
+  );
   assert.deepEqual(broken, []);
 });
 
