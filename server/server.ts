@@ -13,6 +13,7 @@ import type { TableStore } from "./core/storage/backend.ts";
 import { onFailedOpen } from "./core/storage/open-guard.ts";
 import { onBrokenInvariant } from "./lib/assert.ts";
 import type { Clock } from "./lib/clock.ts";
+import { dataFiles } from "./lib/data-files.ts";
 import { type Logger, MutableLogLevel } from "./lib/logger.ts";
 import { PrometheusMetrics } from "./lib/metrics/prometheus-metrics.ts";
 import { createRandom } from "./lib/random.ts";
@@ -538,7 +539,7 @@ async function openCore(
     onOpened: (close) => parts.add(close),
   });
   parts.add(onBrokenInvariant((error) => core.replica.fail(error)));
-  parts.add(onFailedOpen(join(dirs.dir, "store"), (error) => core.replica.fail(error)));
+  parts.add(onFailedOpen(join(dirs.dir, dataFiles.store.name), (error) => core.replica.fail(error)));
   return { ...core, versions, hasLeader: hasLeader.promise };
 }
 

@@ -3,6 +3,7 @@ import { join } from "node:path";
 import { type AutoCompaction, AutoCompactor, type CompactorState } from "../core/replica/maintenance/auto-compactor.ts";
 import { AutoDefragmenter } from "../core/replica/maintenance/auto-defragmenter.ts";
 import { readCheckedJson, writeCheckedJson } from "../lib/checked-json.ts";
+import { dataFiles } from "../lib/data-files.ts";
 import type { MemberContext } from "./context.ts";
 import type { MemberMemory } from "./memory.ts";
 import { type ScheduledBackupsOptions, startScheduledBackups } from "./scheduled-backups.ts";
@@ -11,7 +12,7 @@ export interface AutoMaintenanceOptions extends ScheduledBackupsOptions {
   readonly memory: MemberMemory;
 }
 
-const stateFileName = "compactor.json";
+const stateFileName = dataFiles.compactor.name;
 
 /** Call once the member has caught up with the cluster. Resolves with a function that stops the maintenance. */
 export async function startAutoMaintenance(

@@ -4,6 +4,7 @@
 import { join } from "node:path";
 import type { AutoTls } from "../config.ts";
 import type { Clock } from "../lib/clock.ts";
+import { dataFiles } from "../lib/data-files.ts";
 import { StartError } from "../lifecycle/datadir/identity.ts";
 import { tcpTargetsOf } from "../transport/listen-url.ts";
 import { loadOrCreateSelfSigned } from "../transport/tls/self-signed.ts";
@@ -22,8 +23,9 @@ export async function certificatesOf(
 ): Promise<TlsConfig | undefined> {
   if (tls === undefined || "certFile" in tls) return tls;
   const { validYears, ...versions } = tls;
+  const { name } = side === "client" ? dataFiles.clientCertificate : dataFiles.peerCertificate;
   try {
-    const files = await loadOrCreateSelfSigned(join(dir, `${side}-certificate`), {
+    const files = await loadOrCreateSelfSigned(join(dir, name), {
       hosts: hostsOf(listenUrls),
       validYears,
       nowMs: clock.wallMs(),

@@ -17,6 +17,7 @@ import { Wal, type WalOptions } from "../core/wal/wal.ts";
 import { WatchHub } from "../core/watch/watch-hub.ts";
 import type { WatchLimits } from "../core/watch/watch-stream.ts";
 import type { Clock } from "../lib/clock.ts";
+import { dataFiles } from "../lib/data-files.ts";
 import type { Disk } from "../lib/disk.ts";
 import type { Logger } from "../lib/logger.ts";
 import type { Metrics } from "../lib/metrics/metrics.ts";
@@ -237,7 +238,7 @@ async function openData(options: MemberCoreOptions, replica: () => Replica) {
     onFailed: (error) => replica().fail(error),
   });
   onOpened(() => wal.close());
-  const snapshots = new SnapshotStore(disk, join(dir, "snapshots"), clock);
+  const snapshots = new SnapshotStore(disk, join(dir, dataFiles.snapshots.name), clock);
   const unfinished = checkWalMatchesStore(wal, machine, snapshots, walDir);
   if (unfinished !== undefined)
     logger.log("info", "resuming an interrupted snapshot installation", { index: unfinished.meta.index });

@@ -4,6 +4,7 @@ import { join } from "node:path";
 import { LocalSpace } from "../backup/local-space.ts";
 import { openBackupLocation } from "../backup/location.ts";
 import { bytesForRejoin } from "../core/replica/membership/repair-handler.ts";
+import { dataFiles } from "../lib/data-files.ts";
 import type { MemberContext } from "./context.ts";
 
 /** For what the member writes before a backup has been deleted. A small volume gets an eighth of its size. */
@@ -23,7 +24,7 @@ export async function guardLocalBackups(
     const totalBytes = disk.totalBytes(dir);
     // Some FUSE file systems report no size at all.
     if (totalBytes === 0) return Number.POSITIVE_INFINITY;
-    const [storeBytes = 0, ...copies] = generationSizes(join(dir, "store")).sort((a, b) => b - a);
+    const [storeBytes = 0, ...copies] = generationSizes(join(dir, dataFiles.store.name)).sort((a, b) => b - a);
     // A rejoin needs more space than a defragmentation. A copy that either is writing has already taken its part.
     const neededBytes = copies.reduce((rest, bytes) => rest - bytes, bytesForRejoin(storeBytes));
     return disk.freeBytes(dir) - neededBytes - Math.min(maxMarginBytes, totalBytes / 8);

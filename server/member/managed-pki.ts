@@ -2,6 +2,7 @@
 import { join } from "node:path";
 import { MemberTable } from "../core/state/cluster/member-table.ts";
 import { BufferedBackend } from "../core/storage/buffered-backend.ts";
+import { dataFiles } from "../lib/data-files.ts";
 import { type Disk, isNoSpaceError } from "../lib/disk.ts";
 import { mayHaveFormerPeers, redialCycleMs } from "../lifecycle/bootstrap/former-cluster.ts";
 import { findRejoinRecord, readRejoinFile } from "../lifecycle/bootstrap/rejoin-file.ts";
@@ -16,7 +17,7 @@ import {
 import { readDamage } from "../lifecycle/datadir/quarantine.ts";
 import { hasDirectoryId, knownMemberIds } from "../peers/known-directories.ts";
 import { ManagedPki } from "../pki/managed-pki.ts";
-import { PkiSetupError, tlsMarkerName } from "../pki/start-policy.ts";
+import { PkiSetupError } from "../pki/start-policy.ts";
 import { parseListenUrl } from "../transport/listen-url.ts";
 import type { MemberContext } from "./context.ts";
 import { rejoinFileOf } from "./system-membership.ts";
@@ -67,7 +68,8 @@ export async function openManagedPki(context: MemberContext, memberDir: string):
   return pki;
 }
 
-const requiresTls = (disk: Disk, memberDir: string): boolean => disk.list(memberDir).includes(tlsMarkerName);
+const requiresTls = (disk: Disk, memberDir: string): boolean =>
+  disk.list(memberDir).includes(dataFiles.requiresTls.name);
 
 /** Without this check, an omitted --pki-dir or an unmounted volume would make the member serve its data in plaintext. */
 function checkTlsNotLost({ config, env }: MemberContext, memberDir: string): void {
@@ -75,7 +77,7 @@ function checkTlsNotLost({ config, env }: MemberContext, memberDir: string): voi
   if (!requiresTls(env.disk, memberDir) || urls.every((url) => parseListenUrl(url).isTls)) return;
   throw new StartError(
     `failed to find the PKI directory: ${config.dataDir} was used with managed certificates. ` +
-      `Set --pki-dir; to run without TLS for clients or peers, delete ${join(memberDir, tlsMarkerName)}`,
+      `Set --pki-dir; to run without TLS for clients or peers, delete ${join(memberDir, dataFiles.requiresTls.name)}`,
   );
 }
 
@@ -83,7 +85,7 @@ function checkTlsNotLost({ config, env }: MemberContext, memberDir: string): voi
 export async function recordTlsRequired({ env: { disk }, logger }: MemberContext, memberDir: string): Promise<void> {
   if (requiresTls(disk, memberDir)) return;
   try {
-    await disk.open(join(memberDir, tlsMarkerName), "create").close();
+    await disk.open(join(memberDir, dataFiles.requiresTls.name), "create").close();
     await disk.syncDir(memberDir);
   } catch (error) {
     // A member must be able to start on a full disk.

@@ -10,6 +10,7 @@ import {
 } from "../core/storage/generations.ts";
 import { checkStoreFile } from "../core/storage/lmdb-file-check.ts";
 import { LmdbStore } from "../core/storage/lmdb-store.ts";
+import { dataFiles } from "../lib/data-files.ts";
 import { systemClock as clock } from "../lib/system/system-clock.ts";
 import { systemDisk as disk } from "../lib/system/system-disk.ts";
 import { migrateSchema } from "../lifecycle/bootstrap/schema-migration.ts";
@@ -20,7 +21,7 @@ import { hasDirectoryId } from "../peers/known-directories.ts";
 import type { Env } from "./env.ts";
 
 function checkStoreExists(dir: string): void {
-  const storeDir = join(dir, "store");
+  const storeDir = join(dir, dataFiles.store.name);
   disk.makeDir(storeDir);
   if (storeExists(storeDir) || !(hasDirectoryId(disk, dir) || wasRestored(disk, dir))) return;
   throw new MissingDataError(`failed to open the store in ${storeDir}: data.mdb is missing or empty`);
@@ -45,13 +46,13 @@ export const systemEnv: Env = {
       await Promise.allSettled([migration]);
     });
     await migration;
-    return { dir, walDir, spoolDir: join(dir, "snapshots") };
+    return { dir, walDir, spoolDir: join(dir, dataFiles.snapshots.name) };
   },
   async openStore(dir, metrics, logger) {
     // Do not create an empty store: it would supersede the real one, and would even pass the WAL check of a recently
     // restored member.
     checkStoreExists(dir);
-    const storeDir = join(dir, "store");
+    const storeDir = join(dir, dataFiles.store.name);
     const store = new LmdbStore({ dir: storeDir, clock, metrics, logger, checkRow });
     try {
       await fsyncCurrentGeneration(storeDir);
@@ -64,12 +65,12 @@ export const systemEnv: Env = {
   },
   checkStoreExists,
   async checkStore(dir) {
-    const storeDir = join(dir, "store");
+    const storeDir = join(dir, dataFiles.store.name);
     disk.makeDir(storeDir);
     if (storeExists(storeDir)) await checkStoreFile(join(currentGeneration(storeDir), "data.mdb"), clock);
   },
   async removeObsoleteStores(dir, logger) {
-    await removeObsoleteGenerations(join(dir, "store")).catch((error: unknown) => {
+    await removeObsoleteGenerations(join(dir, dataFiles.store.name)).catch((error: unknown) => {
       logger.log("warn", "failed to remove the previous store; the next start will retry", { error: String(error) });
     });
   },

@@ -2,9 +2,10 @@
 // bound to one directory ID; a different one means that the member's data was wiped.
 import { join } from "node:path";
 import { readCheckedJson, writeCheckedJson } from "../lib/checked-json.ts";
+import { dataFiles } from "../lib/data-files.ts";
 import type { Disk } from "../lib/disk.ts";
 
-const fileName = "directories.json";
+const fileName = dataFiles.directories.name;
 /** Maximum number of recorded members, current and removed. */
 const maxKnown = 1000;
 

@@ -2,11 +2,9 @@
 // that has lost its data or its CAs from silently becoming a new cluster.
 import { existsSync } from "node:fs";
 import { join } from "node:path";
+import { dataFiles } from "../lib/data-files.ts";
 import { caDirOf, endpointsFileOf } from "./pki-paths.ts";
 import type { SidecarUser } from "./sidecar-user.ts";
-
-/** An empty file in the member directory. A start with managed certificates creates it, and so does a restore that keeps the CAs. */
-export const tlsMarkerName = "requires-tls";
 
 /** See `pki` in the member's configuration. */
 export interface PkiSettings {
@@ -24,7 +22,7 @@ export interface DataDirState {
   readonly hasData: boolean;
   /** Whether a member has run on it. */
   readonly hasRun: boolean;
-  /** Whether it has the file {@link tlsMarkerName}. */
+  /** Whether it has the file `requires-tls`. */
   readonly requiresTls: boolean;
   /** The number of members in `--initial-cluster`. */
   readonly initialClusterSize: number;
@@ -74,7 +72,7 @@ export async function planCas(settings: PkiSettings, data: DataDirState): Promis
     throw new PkiSetupError(
       `failed to find the CAs of ${data.path}: ${caDirOf(settings.dir)} does not exist. Set --pki-dir to the directory ` +
         "that the restore or the previous start used; to create new CAs, which no existing client trusts, delete " +
-        join(data.path, "member", tlsMarkerName),
+        join(data.path, dataFiles.member.name, dataFiles.requiresTls.name),
     );
   }
   if (!data.hasRun) return { createsCas: settings.isInit, securesExistingData: false };

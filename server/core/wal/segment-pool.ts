@@ -2,6 +2,7 @@
 // the current segment is still available.
 import { join } from "node:path";
 import type { Clock } from "../../lib/clock.ts";
+import { dataFiles } from "../../lib/data-files.ts";
 import type { Disk, DiskFile } from "../../lib/disk.ts";
 import { isNoSpaceError } from "../../lib/disk.ts";
 import type { Logger } from "../../lib/logger.ts";
@@ -17,7 +18,7 @@ export interface SegmentPoolOptions {
   readonly segmentBytes: number;
 }
 
-export const spareName = "spare.tmp";
+export const spareName = dataFiles.spareSegment.name;
 /** Delay between retries on a full disk. */
 const retryMs = 1000;
 

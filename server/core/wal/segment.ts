@@ -2,6 +2,7 @@
 // into allocated space is about twice as fast as one that grows the file, and because a full disk is then detected at
 // preallocation rather than on the write path.
 import { crc32 } from "../../lib/crc32.ts";
+import { dataFiles, isNameOf } from "../../lib/data-files.ts";
 import type { Disk, DiskFile } from "../../lib/disk.ts";
 import type { EntryId } from "../raft/types.ts";
 
@@ -25,11 +26,11 @@ export interface SegmentHeader {
 }
 
 export function segmentName(sequence: number): string {
-  return `${String(sequence).padStart(12, "0")}.log`;
+  return `${String(sequence).padStart(12, "0")}${dataFiles.segment.name}`;
 }
 
 export function isSegmentName(name: string): boolean {
-  return /^\d{12}\.log$/.test(name);
+  return isNameOf(dataFiles.segment, name);
 }
 
 /** Encodes the first sector of a segment. */

@@ -2,6 +2,7 @@
 // would replace its original at that member's next restart. See "Copies" in core/replica/DESIGN.md.
 import { basename, dirname, join, resolve } from "node:path";
 import type { NewMemberRequest, NewMemberResponse } from "../../core/replica/membership/join-protocol.ts";
+import { dataFiles } from "../../lib/data-files.ts";
 import type { Disk } from "../../lib/disk.ts";
 import type { Logger } from "../../lib/logger.ts";
 import { shellQuote } from "../../lib/shell-quote.ts";
@@ -22,7 +23,7 @@ const exists = ({ disk, path }: File): boolean => disk.list(dirname(path)).inclu
 
 /** The marker beside the rejoin file survives a wipe, as the credential does. Both are empty, to fit on a full disk. */
 function markersOf({ disk, dir, rejoinFile }: Omit<CopyMarkerOptions, "logger">): File[] {
-  const markers = [{ disk, path: join(dir, "is-copy") }];
+  const markers = [{ disk, path: join(dir, dataFiles.copyMarker.name) }];
   if (rejoinFile === undefined) return markers;
   try {
     rejoinFile.disk.list(dirname(rejoinFile.path));
@@ -30,7 +31,7 @@ function markersOf({ disk, dir, rejoinFile }: Omit<CopyMarkerOptions, "logger">)
     // A directory that is missing or unreadable provides no credential either.
     return markers;
   }
-  return [...markers, { disk: rejoinFile.disk, path: `${rejoinFile.path}.is-copy` }];
+  return [...markers, { disk: rejoinFile.disk, path: `${rejoinFile.path}.${dataFiles.copyMarker.name}` }];
 }
 
 export const hasCopyMarker = (options: Omit<CopyMarkerOptions, "logger">): boolean => markersOf(options).some(exists);

@@ -13,6 +13,7 @@ import type { Lease } from "../../core/state/lease/lease-store.ts";
 import { findLockLeases } from "../../core/state/lease/lock-leases.ts";
 import { writeCheckedJson } from "../../lib/checked-json.ts";
 import type { Clock } from "../../lib/clock.ts";
+import { dataFiles } from "../../lib/data-files.ts";
 import type { Disk } from "../../lib/disk.ts";
 import { nextTurn } from "../../lib/sleep.ts";
 import { proposeWithRetries } from "./publish.ts";
@@ -29,7 +30,7 @@ export interface ForceFenceOptions extends RestoreFenceOptions {
   readonly maxSessionTtlMs: number | undefined;
 }
 
-const fenceFileName = "force.json";
+const fenceFileName = dataFiles.forceFence.name;
 /** Exceeds the writes of a week at 1,500 per second. */
 const fallbackBump = 1_000_000_000;
 

@@ -17,6 +17,7 @@ import type { StateMachine } from "../../core/state/state-machine.ts";
 import { WorkBudget } from "../../core/state/work-budget.ts";
 import type { Wal } from "../../core/wal/wal.ts";
 import type { Clock } from "../../lib/clock.ts";
+import { dataFiles } from "../../lib/data-files.ts";
 import type { Disk } from "../../lib/disk.ts";
 import type { Logger } from "../../lib/logger.ts";
 import { nextTurn } from "../../lib/sleep.ts";
@@ -64,11 +65,7 @@ const scrubStepRows = 10_000;
 /** Proposal ID of entries that no client waits for. */
 const noProposal = { proposer: 0, sequence: 0 };
 
-/**
- * A file of this name in the member directory acts as the flag, for one start of one member. Where all members get their
- * flags from one manifest, the flag would reach them all, and would return with a rollback.
- */
-const forceFileName = "force-new-cluster";
+const forceFileName = dataFiles.forceRequest.name;
 
 export const hasForceFile = (disk: Disk, dir: string): boolean => disk.list(dir).includes(forceFileName);
 

@@ -5,6 +5,7 @@ import type { MemberConfig } from "../../config.ts";
 import { areLoopback, isValidPeerUrl } from "../../core/replica/membership/peer-urls.ts";
 import { readCheckedJson, writeCheckedJson } from "../../lib/checked-json.ts";
 import type { Clock } from "../../lib/clock.ts";
+import { dataFiles } from "../../lib/data-files.ts";
 import type { Disk } from "../../lib/disk.ts";
 import type { Logger } from "../../lib/logger.ts";
 import { sleep } from "../../lib/sleep.ts";
@@ -38,7 +39,7 @@ export interface FormerClusterOptions {
 /** Covers a whole cycle of a peer's reconnection attempts: its dial timeout and its longest backoff. */
 export const redialCycleMs = (electionTimeoutMs: number): number => peerTimeouts(electionTimeoutMs).dialMs + 1000;
 const maxPeerUrls = 32;
-const fileName = "former-cluster.json";
+const fileName = dataFiles.formerCluster.name;
 
 /** Whether these flags make a member with an empty data directory found a cluster without consulting another member. */
 export const bootstrapsSingleMember = ({ join, initialClusterState, initialCluster }: FounderConfig): boolean =>

@@ -13,9 +13,10 @@ import {
 } from "../../backup/location.ts";
 import type { MemberConfig } from "../../config.ts";
 import type { Clock } from "../../lib/clock.ts";
+import { dataFiles } from "../../lib/data-files.ts";
 import type { Logger } from "../../lib/logger.ts";
 import { lockDir } from "../datadir/dir-lock.ts";
-import { otherPeerUrls, StartError, unfinishedName } from "../datadir/identity.ts";
+import { otherPeerUrls, StartError } from "../datadir/identity.ts";
 
 const listTimeoutMs = 60_000;
 
@@ -59,7 +60,7 @@ export async function findEarlierBackups(config: MemberConfig, signal: AbortSign
 
 /** Deletes the output of an interrupted restore, so that the members decide again. */
 export async function discardUnfinishedRestore(dataDir: string, clock: Clock, logger: Logger): Promise<void> {
-  const dir = join(dataDir, unfinishedName);
+  const dir = join(dataDir, dataFiles.unfinishedRestore.name);
   if (!existsSync(dir)) return;
   // Fails if another process is still restoring.
   const lock = await lockDir(dir, { clock, logger, onLost: () => undefined });
@@ -86,7 +87,7 @@ export async function restoreInitialSnapshot(
   try {
     using source = await openRestoreSource(url, signal, () => undefined);
     checkNotSuperseded(source.url, () => readRevision(source.path), await listBackups(config, signal));
-    await removeUnusedMemberDir(join(dataDir, "member"), clock, log);
+    await removeUnusedMemberDir(join(dataDir, dataFiles.member.name), clock, log);
     const { revision, users } = await restoreMember({
       path: source.path,
       member: { ...config, initialCluster: [{ name, peerUrls }] },
@@ -115,7 +116,7 @@ export async function restoreInitialSnapshot(
 /** The start that has just ended created the directory, and a restore needs its name. */
 async function removeUnusedMemberDir(dir: string, clock: Clock, logger: Logger): Promise<void> {
   const lock = await lockDir(dir, { clock, logger, onLost: () => undefined });
-  const hasData = ["identity.json", "store"].some((name) => existsSync(join(dir, name)));
+  const hasData = [dataFiles.identity, dataFiles.store].some(({ name }) => existsSync(join(dir, name)));
   await lock.release();
   if (hasData) throw new StartError(`failed to restore --initial-snapshot: ${dir} has data; empty the directory`);
   rmSync(dir, { recursive: true });

@@ -14,6 +14,7 @@ import { memberIdOf } from "../../core/state/cluster/member-id.ts";
 import { acceptedFeatureVersions } from "../../core/state/feature-version.ts";
 import { readCheckedJson, writeCheckedJson } from "../../lib/checked-json.ts";
 import type { Clock } from "../../lib/clock.ts";
+import { dataFiles } from "../../lib/data-files.ts";
 import type { Disk } from "../../lib/disk.ts";
 import type { Logger } from "../../lib/logger.ts";
 import { sleep } from "../../lib/sleep.ts";
@@ -76,7 +77,7 @@ const earlyRepairAdvice =
   'A repair normally needs no command. If this reason persists, see "Corruption" in docs/operations/recovery.md.';
 /** Interval at which an unchanged reason for waiting is logged again. */
 const reminderMs = 60_000;
-const pendingFileName = "join.json";
+const pendingFileName = dataFiles.pendingJoin.name;
 
 /**
  * Joins the cluster as a learner, waiting for as long as necessary. Resolves to undefined if the member should

@@ -4,6 +4,7 @@ import { join } from "node:path";
 import type { ConfState } from "../../core/raft/types.ts";
 import type { Transport } from "../../core/replica/transport.ts";
 import type { Clock, Timer } from "../../lib/clock.ts";
+import { dataFiles } from "../../lib/data-files.ts";
 import type { Disk } from "../../lib/disk.ts";
 import type { Logger } from "../../lib/logger.ts";
 import { KnownDirectories } from "../../peers/known-directories.ts";
@@ -24,7 +25,8 @@ export async function openDirectories(disk: Disk, dir: string, randomId: () => b
   try {
     return await KnownDirectories.open(disk, dir, randomId);
   } catch (cause) {
-    throw new StartError(`failed to open ${join(dir, "directories.json")}: ${(cause as Error).message}`, { cause });
+    const path = join(dir, dataFiles.directories.name);
+    throw new StartError(`failed to open ${path}: ${(cause as Error).message}`, { cause });
   }
 }
 

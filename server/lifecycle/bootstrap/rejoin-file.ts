@@ -9,6 +9,7 @@ import type { Replica } from "../../core/replica/replica.ts";
 import { credentialDigest } from "../../core/state/cluster/member-id.ts";
 import { requiredFeatureVersions } from "../../core/state/feature-version.ts";
 import { readCheckedJson, writeCheckedJson } from "../../lib/checked-json.ts";
+import { dataFiles } from "../../lib/data-files.ts";
 import type { Disk } from "../../lib/disk.ts";
 import { StartError } from "../datadir/identity.ts";
 
@@ -57,7 +58,7 @@ export function readRejoinFile({ disk, path, isDefault }: RejoinFile): RejoinRec
 /** The copy in the member directory. It exists only while the cluster is large enough for a repair. */
 export const localRejoinFile = (disk: Disk, dir: string): RejoinFile => ({
   disk,
-  path: join(dir, "rejoin.json"),
+  path: join(dir, dataFiles.rejoin.name),
   isDefault: false,
 });
 

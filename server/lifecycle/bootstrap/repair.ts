@@ -4,6 +4,7 @@ import { join } from "node:path";
 import { LostEntriesError } from "../../core/raft/lost-entries.ts";
 import { CorruptStoreError, isCorruption } from "../../core/replica/maintenance/corruption-handler.ts";
 import { unreadableText } from "../../core/storage/backend.ts";
+import { dataFiles } from "../../lib/data-files.ts";
 import { sleep } from "../../lib/sleep.ts";
 import { hasDirectoryId } from "../../peers/known-directories.ts";
 import { hasIdentity, MissingDataError, recoveryAdvice, StartError } from "../datadir/identity.ts";
@@ -15,7 +16,7 @@ import {
   quarantinePathOf,
   readDamage,
 } from "../datadir/quarantine.ts";
-import { type DataDirs, setAside, setAsideName } from "../datadir/set-aside.ts";
+import { type DataDirs, setAside } from "../datadir/set-aside.ts";
 import { checkWalDir, defaultWalDir, hasDefaultWal } from "../datadir/wal-dir.ts";
 import { Joiner, type JoinerOptions } from "./join.ts";
 import { openDirectories } from "./register-data-dir.ts";
@@ -92,7 +93,7 @@ export async function repairIfNeeded(options: RepairOptions): Promise<void> {
   if (rejection !== undefined)
     throw new StartError(`failed to repair this member (${damage.cause}): ${rejection}. ${advice}`);
   await setAside(options);
-  const path = join(dir, setAsideName);
+  const path = join(dir, dataFiles.setAside.name);
   logger.log("warn", "set the corrupt data aside; rejoining the cluster", {
     ...fields,
     audit: "member.repair",

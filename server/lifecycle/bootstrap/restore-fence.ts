@@ -10,6 +10,7 @@ import { join } from "node:path";
 import { withLookupHints } from "../../../sdk/internal/own-address.ts";
 import { readCheckedJson, writeCheckedJson } from "../../lib/checked-json.ts";
 import type { Clock } from "../../lib/clock.ts";
+import { dataFiles } from "../../lib/data-files.ts";
 import type { Disk } from "../../lib/disk.ts";
 import type { Logger } from "../../lib/logger.ts";
 import { sleep } from "../../lib/sleep.ts";
@@ -25,7 +26,7 @@ export interface RestoreRecord {
   readonly waitMs: number;
 }
 
-export const restoreRecordName = "restore.json";
+const restoreRecordName = dataFiles.restoreFence.name;
 /** The default session TTL of etcd's Go client. The SDK's is shorter. */
 export const defaultSessionTtlMs = 60_000;
 /** Long enough for two lost SYNs: missing an old member that still runs could give a lock two holders. */

@@ -13,6 +13,7 @@ import { initialFeatureVersion, supportedFeatureVersions } from "../../core/stat
 import { BufferedBackend } from "../../core/storage/buffered-backend.ts";
 import { fsyncCurrentGeneration } from "../../core/storage/generations.ts";
 import { LmdbStore } from "../../core/storage/lmdb-store.ts";
+import { dataFiles, filesIn } from "../../lib/data-files.ts";
 import type { Logger } from "../../lib/logger.ts";
 import { noMetrics } from "../../lib/metrics/metrics.ts";
 import { fsyncParents, parentsToSync, systemDisk } from "../../lib/system/system-disk.ts";
@@ -21,23 +22,9 @@ import { PkiDir } from "../../pki/pki-dir.ts";
 import { caNames } from "../../pki/pki-paths.ts";
 import { openCas } from "../../pki/recovery.ts";
 import { endRetirement, settleRetirement } from "../../pki/retire.ts";
-import { tlsMarkerName } from "../../pki/start-policy.ts";
-import { DataDirLockedError, lockDir, lockFileNames } from "../datadir/dir-lock.ts";
-import {
-  type FirstMember,
-  localBackupsName,
-  otherPeerUrls,
-  StartError,
-  unfinishedName,
-  writeOriginalIdentity,
-} from "../datadir/identity.ts";
-import {
-  defaultSessionTtlMs,
-  type RestoreRecord,
-  restoreRecordName,
-  waitMsFor,
-  writeRestoreRecord,
-} from "./restore-fence.ts";
+import { DataDirLockedError, lockDir } from "../datadir/dir-lock.ts";
+import { type FirstMember, otherPeerUrls, StartError, writeOriginalIdentity } from "../datadir/identity.ts";
+import { defaultSessionTtlMs, type RestoreRecord, waitMsFor, writeRestoreRecord } from "./restore-fence.ts";
 
 export interface RestoreOptions extends Pick<ImportOptions, "clock" | "signal"> {
   /** Receives a line before each open of LMDB. Default: nothing is logged. */
@@ -85,8 +72,9 @@ export class RestoreError extends Error {
 export async function restoreMember(options: RestoreOptions): Promise<RestoreResult> {
   const { path, member } = options;
   // An interrupted restore leaves its output, and a start that found no data leaves its lock.
-  checkEmpty("data-dir", member.dataDir, [unfinishedName, localBackupsName]);
-  if (member.walDir !== undefined) checkEmpty("wal-dir", member.walDir, [unfinishedName, ...lockFileNames]);
+  checkEmpty("data-dir", member.dataDir, allowedIn("data"));
+  if (member.walDir !== undefined)
+    checkEmpty("wal-dir", member.walDir, [dataFiles.unfinishedRestore.name, ...allowedIn("wal")]);
   const file = openSnapshot(path);
   try {
     return await restoreFrom(file, options);
@@ -122,6 +110,9 @@ function openSnapshot(path: string): ReturnType<typeof openForReading> {
   }
 }
 
+const allowedIn = (place: "data" | "wal"): string[] =>
+  filesIn(place).flatMap(({ name, restore }) => (restore === "allows" ? [name] : []));
+
 function checkEmpty(flag: string, dir: string, ignored: readonly string[]): void {
   let names: string[];
   try {
@@ -130,8 +121,8 @@ function checkEmpty(flag: string, dir: string, ignored: readonly string[]): void
     throw new RestoreError(`${flag} "${dir}" not empty or could not be read`, { cause });
   }
   if (names.some((name) => !ignored.includes(name))) {
-    const remedy = names.includes(localBackupsName)
-      ? `stop its member, and move everything but ${localBackupsName} out of it`
+    const remedy = names.includes(dataFiles.backups.name)
+      ? `stop its member, and move everything but ${dataFiles.backups.name} out of it`
       : "choose a directory that does not exist yet";
     throw new RestoreError(`${flag} "${dir}" not empty or could not be read; ${remedy}`);
   }
@@ -199,20 +190,20 @@ async function restoreFrom(plainFile: ReadableFile, options: RestoreOptions): Pr
   const { dataDir } = member;
   const isOurs = !existsSync(dataDir);
   const parents = parentsToSync(resolve(dataDir));
-  const memberDir = join(dataDir, "member");
+  const memberDir = join(dataDir, dataFiles.member.name);
   let isRenamed = false;
-  const dir = join(dataDir, unfinishedName);
+  const dir = join(dataDir, dataFiles.unfinishedRestore.name);
   mkdirSync(dir, { recursive: true, mode: 0o700 });
   const lock = await lockDir(dir, { clock, logger: options.logger, onLost: () => undefined });
   try {
-    for (const name of ["store", "identity.json", restoreRecordName, tlsMarkerName])
+    for (const { name } of filesIn("member").filter(({ restore }) => restore === "writes"))
       rmSync(join(dir, name), { recursive: true, force: true });
     // The cluster ID depends on this, so members restored from different data cannot join each other.
     const settings = ` ${bumpRevision} ${bumpRevision > 0}${sessionTtlMs === undefined ? "" : ` ${sessionTtlMs}`}`;
     const version = featureVersion === initialFeatureVersion ? "" : ` v${featureVersion}`;
     const source = Buffer.concat([digest, Buffer.from(settings + version)]);
     await writeOriginalIdentity(systemDisk, dir, member, source, featureVersion);
-    const imported = await fillStore(join(dir, "store"), snapshot, {
+    const imported = await fillStore(join(dir, dataFiles.store.name), snapshot, {
       bumpRevision,
       sessionTtlMs,
       sealedCas,
@@ -223,9 +214,9 @@ async function restoreFrom(plainFile: ReadableFile, options: RestoreOptions): Pr
     });
     const record = takeover && recordOf(origin, options, takeover, imported);
     if (record !== undefined) await writeRestoreRecord(systemDisk, dir, record);
-    if (options.keepsCas) await systemDisk.open(join(dir, tlsMarkerName), "create").close();
+    if (options.keepsCas) await systemDisk.open(join(dir, dataFiles.requiresTls.name), "create").close();
     await lock.release();
-    await fsyncCurrentGeneration(join(dir, "store"));
+    await fsyncCurrentGeneration(join(dir, dataFiles.store.name));
     await systemDisk.syncDir(dir);
     systemDisk.rename(dir, memberDir);
     isRenamed = true;

@@ -3,6 +3,7 @@
 import { join } from "node:path";
 import { createGeneration, findSchema1Store, storeExists } from "../../core/storage/generations.ts";
 import { copyStore } from "../../core/storage/lmdb-copy.ts";
+import { dataFiles } from "../../lib/data-files.ts";
 import type { Logger } from "../../lib/logger.ts";
 import { systemDisk as disk } from "../../lib/system/system-disk.ts";
 import { hasDirectoryId } from "../../peers/known-directories.ts";
@@ -17,9 +18,9 @@ import { isSettingAside } from "../datadir/set-aside.ts";
  * @throws StartError, after which the next call starts again.
  */
 export async function migrateSchema(dir: string, logger: Logger, signal: AbortSignal): Promise<void> {
-  const storeDir = join(dir, "store");
+  const storeDir = join(dir, dataFiles.store.name);
   try {
-    const hasStoreDir = disk.list(dir).includes("store");
+    const hasStoreDir = disk.list(dir).includes(dataFiles.store.name);
     if ((hasStoreDir && storeExists(storeDir)) || isSettingAside(disk, dir)) return;
     const format = storedFormat(disk, dir);
     // The format is raised before the commit point, so an interrupted migration may already have the current one.
@@ -43,7 +44,7 @@ export async function migrateSchema(dir: string, logger: Logger, signal: AbortSi
 
 async function convertStore(dir: string, sourceDir: string, logger: Logger, signal: AbortSignal): Promise<void> {
   logger.log("info", "converting the store from storage schema 1", { path: sourceDir });
-  const path = await createGeneration(join(dir, "store"), async (targetDir) => {
+  const path = await createGeneration(join(dir, dataFiles.store.name), async (targetDir) => {
     await copyStore({ sourceDir, targetDir, isReadOnly: true, logger, signal });
     // After the copy, so that the older build still starts if the copy fails. Before the commit point, so that it never
     // writes to a store that has been superseded.

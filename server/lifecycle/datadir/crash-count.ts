@@ -1,13 +1,14 @@
 // Counts the consecutive runs that ended early and without a shutdown. LMDB may crash the process on a corrupt file, which
 // leaves no other trace. Each run creates an empty file, without an fsync: a power loss is not such a crash.
 import { join } from "node:path";
+import { dataFiles, isNameOf } from "../../lib/data-files.ts";
 import { type Disk, isNoSpaceError } from "../../lib/disk.ts";
 
-const prefix = "run-";
+const prefix = dataFiles.run.name;
 /** One or two look like kills, after which a restart must be fast. */
 const suspiciousCrashes = 3;
 
-const markersIn = (disk: Disk, dir: string): string[] => disk.list(dir).filter((name) => name.startsWith(prefix));
+const markersIn = (disk: Disk, dir: string): string[] => disk.list(dir).filter((name) => isNameOf(dataFiles.run, name));
 
 export const hasCrashedRepeatedly = (disk: Disk, dir: string): boolean =>
   markersIn(disk, dir).length >= suspiciousCrashes;

@@ -1,7 +1,10 @@
 // Creates the data and WAL directories, and fsyncs their parents before anything is written to them.
 import { join, resolve } from "node:path";
+import { dataFiles } from "../../lib/data-files.ts";
 import { fsyncParents, parentsToSync, systemDisk } from "../../lib/system/system-disk.ts";
-import { StartError, unfinishedName } from "./identity.ts";
+import { StartError } from "./identity.ts";
+
+const unfinishedName = dataFiles.unfinishedRestore.name;
 
 /**
  * Creates `<dataDir>/member` if necessary and returns its path.
@@ -10,11 +13,11 @@ import { StartError, unfinishedName } from "./identity.ts";
  */
 export function openDataDir(dataDir: string): Promise<string> {
   return explained(`the data directory ${dataDir}`, async () => {
-    const dir = join(dataDir, "member");
+    const dir = join(dataDir, dataFiles.member.name);
     const parents = parentsToSync(resolve(dataDir));
     systemDisk.makeDir(dataDir);
     const names = systemDisk.list(dataDir);
-    if (names.includes("member")) {
+    if (names.includes(dataFiles.member.name)) {
       const inside = systemDisk.list(dir);
       if (inside.includes("wal") || inside.includes("snap")) {
         throw new StartError(`${dataDir} contains the data of an etcd member; choose another --data-dir`);

@@ -8,6 +8,7 @@ import { hostname } from "node:os";
 import { join } from "node:path";
 import { LmdbLock } from "../../core/storage/lmdb-lock.ts";
 import type { Clock, Timer } from "../../lib/clock.ts";
+import { dataFiles } from "../../lib/data-files.ts";
 import { type Logger, silentLogger } from "../../lib/logger.ts";
 import { sleep } from "../../lib/sleep.ts";
 import { keepProcessAlive } from "../../lib/system/system-clock.ts";
@@ -54,12 +55,6 @@ interface Heartbeat {
   readonly count: number;
 }
 
-const holderName = "holder";
-const heartbeatName = "holder.txt";
-export const guardName = "door";
-/** What a released lock leaves in its directory. */
-export const lockFileNames: readonly string[] = [holderName, heartbeatName];
-
 const heartbeatMs = 2000;
 /** Heartbeats have a fixed size and are overwritten in place, so they are never partial and work on a full disk. */
 const heartbeatBytes = 512;
@@ -85,10 +80,10 @@ export async function lockDir(dir: string, options: DirLockOptions): Promise<Dir
   // While waiting for a dead holder to time out, only timers are pending, and they do not keep the process alive.
   const endWait = keepProcessAlive();
   try {
-    const releaseGuard = await takeGuard(join(dir, guardName), clock);
-    const lock = await platform.take(join(dir, holderName), logger).finally(releaseGuard);
+    const releaseGuard = await takeGuard(join(dir, dataFiles.lockGuard.name), clock);
+    const lock = await platform.take(join(dir, dataFiles.lock.name), logger).finally(releaseGuard);
     if ("holder" in lock) throw new DataDirLockedError(`${dir} is in use by process ${lock.holder}`);
-    const heartbeats = new HeartbeatFile(join(dir, heartbeatName), platform.machine, clock);
+    const heartbeats = new HeartbeatFile(join(dir, dataFiles.lockHeartbeat.name), platform.machine, clock);
     try {
       if (platform.isShared(dir)) await heartbeats.begin(dir, onLost);
     } catch (error) {

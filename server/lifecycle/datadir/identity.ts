@@ -11,6 +11,7 @@ import {
   supportedFeatureVersions,
 } from "../../core/state/feature-version.ts";
 import { CorruptFileError, readCheckedJson, writeCheckedJson } from "../../lib/checked-json.ts";
+import { dataFiles } from "../../lib/data-files.ts";
 import type { Disk } from "../../lib/disk.ts";
 import type { RunningCluster } from "../../peers/fetch-cluster.ts";
 
@@ -65,13 +66,9 @@ export class MissingDataError extends StartError {
   }
 }
 
-const fileName = "identity.json";
-/** The default backup location inside the data directory. It is beside `member`, so a repair leaves it alone. */
-export const localBackupsName = "backups";
+const fileName = dataFiles.identity.name;
 
 export const hasIdentity = (disk: Disk, dir: string): boolean => disk.list(dir).includes(fileName);
-/** Subdirectory of the data directory that a restore writes to. It is renamed to `member` when complete. */
-export const unfinishedName = "member.restoring";
 
 /**
  * The storage schema version: the layout of the data directory. It is checked before the store is opened, and an

@@ -2,10 +2,11 @@
 // directory. Otherwise it could vote with the same data at a later start, when that peer is unavailable.
 import { join } from "node:path";
 import { readCheckedJson, writeCheckedJson } from "../../lib/checked-json.ts";
+import { dataFiles } from "../../lib/data-files.ts";
 import type { Disk } from "../../lib/disk.ts";
 import { lostQuorumAdvice, recoveryAdvice, StartError } from "./identity.ts";
 
-const fileName = "quarantine.json";
+const fileName = dataFiles.quarantine.name;
 
 interface QuarantineFile {
   /** The cause and the remedy, reported at every start. */

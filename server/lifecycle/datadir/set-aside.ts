@@ -1,11 +1,8 @@
 // Moves a member's data into a subdirectory, so that the member can rejoin under a new ID. The data stays there until the
 // replacement is promoted, because its WAL may hold acknowledged entries that few other members have.
 import { join, resolve, sep } from "node:path";
-import { isSegmentName } from "../../core/wal/segment.ts";
-import { spareName } from "../../core/wal/segment-pool.ts";
+import { dataFiles, findDataFile } from "../../lib/data-files.ts";
 import type { Disk } from "../../lib/disk.ts";
-import { guardName, lockFileNames } from "./dir-lock.ts";
-import { markName } from "./wal-dir.ts";
 
 export interface DataDirs {
   readonly disk: Disk;
@@ -15,23 +12,12 @@ export interface DataDirs {
   readonly walDir?: string | undefined;
 }
 
-export const setAsideName = "previous";
-const walSetAsideName = "quorate-previous-wal";
-/** An empty file that exists while only part of the data has been moved. */
-const markerName = "setting-aside";
-/** Like {@link markerName}, for data that is being deleted. */
-const discardMarkerName = "discarding";
-/** The directory lock, the rejoin file and the files for TLS belong to the machine, not to the member ID. */
-const keptNames = [
-  ...lockFileNames,
-  guardName,
-  "rejoin.json",
-  "requires-tls",
-  "client-certificate",
-  "peer-certificate",
-];
+const setAsideName = dataFiles.setAside.name;
+const walSetAsideName = dataFiles.walSetAside.name;
+const markerName = dataFiles.settingAside.name;
+const discardMarkerName = dataFiles.discarding.name;
 /** A WAL directory may be the root of a volume, with other files in it. */
-const isWalName = (name: string): boolean => isSegmentName(name) || name === spareName || name === markName;
+const isWalName = (name: string): boolean => findDataFile("wal", name)?.repair === "moves";
 
 /** Returns each directory that has data, with the name of the subdirectory that the data is moved to. */
 function rootsOf({ dir, walDir }: DataDirs): (readonly [root: string, name: string])[] {
@@ -80,8 +66,7 @@ export async function resumeSetAside(dirs: DataDirs): Promise<void> {
   const marker = markerIn(disk, dir);
   if (marker === undefined) return;
   const containsWal = (name: string): boolean => `${walDir}${sep}`.startsWith(resolve(dir, name) + sep);
-  const isData = (name: string): boolean =>
-    name !== marker && name !== setAsideName && !keptNames.includes(name) && !containsWal(name);
+  const isData = (name: string): boolean => findDataFile("member", name)?.repair !== "keeps" && !containsWal(name);
   for (const [root, targetName] of rootsOf(dirs)) {
     const target = join(root, targetName);
     disk.makeDir(target);

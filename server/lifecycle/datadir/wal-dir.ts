@@ -3,11 +3,13 @@
 import { join } from "node:path";
 import { isSegmentName } from "../../core/wal/segment.ts";
 import { readCheckedJson, writeCheckedJson } from "../../lib/checked-json.ts";
+import { dataFiles } from "../../lib/data-files.ts";
 import { type Disk, isNoSpaceError } from "../../lib/disk.ts";
 import type { KnownDirectories } from "../../peers/known-directories.ts";
 import { MissingDataError, recoveryAdvice, StartError } from "./identity.ts";
 
-export const markName = "owner.json";
+const markName = dataFiles.walOwner.name;
+const separateName = dataFiles.separateWal.name;
 
 interface Mark {
   readonly format: 1;
@@ -16,18 +18,12 @@ interface Mark {
 }
 
 /** Returns the location of the WAL without `--wal-dir`. */
-export const defaultWalDir = (dir: string): string => join(dir, "log");
-
-/**
- * An empty file in the member directory while the WAL has its own directory. Without it, a start that omits `--wal-dir`
- * would look like one whose WAL was deleted.
- */
-const separateName = "separate-wal";
+export const defaultWalDir = (dir: string): string => join(dir, dataFiles.defaultWal.name);
 
 type Directories = Pick<KnownDirectories, "ownId" | "isRegistered">;
 
 export const hasDefaultWal = (disk: Disk, dir: string): boolean =>
-  disk.list(dir).includes("log") && disk.list(defaultWalDir(dir)).some(isSegmentName);
+  disk.list(dir).includes(dataFiles.defaultWal.name) && disk.list(defaultWalDir(dir)).some(isSegmentName);
 
 /**
  * Verifies that the WAL belongs to this data directory, and writes the marker files if they are new.

@@ -3,9 +3,9 @@
 
 import { credentialSetting } from "../../../server/core/replica/membership/records.ts";
 import { credentialDigest } from "../../../server/core/state/cluster/member-id.ts";
+import { dataFiles } from "../../../server/lib/data-files.ts";
 import type { Random } from "../../../server/lib/random.ts";
 import { localRejoinFile, readRejoinFile } from "../../../server/lifecycle/bootstrap/rejoin-file.ts";
-import { setAsideName } from "../../../server/lifecycle/datadir/set-aside.ts";
 import { corruptWal } from "./corrupt-wal.ts";
 import type { SimHost } from "./sim-host.ts";
 import { memberDir, type SimMember } from "./sim-member.ts";
@@ -198,7 +198,7 @@ export class RepairFaults {
     for (const member of members.values())
       if (hasBadRow(member) && !this.wasDamaged(member)) this.#fail(`a corrupt row has spread to member ${member.id}`);
     for (const host of this.#rejoining) {
-      if (host.member === undefined || host.member.disk.list(memberDir).includes(setAsideName)) continue;
+      if (host.member === undefined || host.member.disk.list(memberDir).includes(dataFiles.setAside.name)) continue;
       this.#fail(`${host.config.name} deleted its old data before its promotion`);
     }
     // A snapshot removes the row, and a flip in the WAL may be harmless.
@@ -229,7 +229,7 @@ export class RepairFaults {
       return "the CORRUPT alarm is raised";
     if (running(this.#world).some(({ core }) => core?.replica.maintenance.corruption.isCorrupt))
       return "a member knows that it is corrupt";
-    const keeping = this.#hosts.find(({ member }) => member?.disk.list(memberDir).includes(setAsideName));
+    const keeping = this.#hosts.find(({ member }) => member?.disk.list(memberDir).includes(dataFiles.setAside.name));
     if (keeping !== undefined) return `${keeping.config.name} has not deleted its old data`;
     return this.#rollBack() ? "a member has just been rolled back" : undefined;
   }

@@ -5,7 +5,7 @@ import { mkdtempSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { type Client, type ClientOptions, connect } from "../../../sdk/index.ts";
-import { guardName, lockFileNames } from "../../../server/lifecycle/datadir/dir-lock.ts";
+import { filesIn } from "../../../server/lib/data-files.ts";
 import { freeUrls } from "../../support/members.ts";
 import { quorateProgram, repositoryRoot } from "../../support/paths.ts";
 import { mustRun } from "../../support/process.ts";
@@ -54,7 +54,7 @@ export async function writeFixture(archive: string, hostName: string, build = th
     const member = { ...(await freeUrls(hasManagedCertificates ? "https" : "http")), dir, hasManagedCertificates };
     writeFileSync(join(dir, "manifest.json"), JSON.stringify(await fill(member, build), undefined, 2));
     // The files of the directory lock name the machine.
-    for (const name of [...lockFileNames, guardName])
+    for (const { name } of filesIn("member").filter(({ place }) => place === "locked"))
       rmSync(join(dir, "data", "member", name), { recursive: true, force: true });
     rmSync(join(dir, "home"), { recursive: true, force: true });
     checkFiles(dir, hostName);

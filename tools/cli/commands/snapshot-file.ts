@@ -5,6 +5,7 @@ import { join, resolve } from "node:path";
 import { BboltReader, CorruptFileError } from "../../../server/backup/bbolt/file-reader.ts";
 import { keyValueHashOf, statusOf } from "../../../server/backup/bbolt/hashes.ts";
 import { defaultPeerUrls } from "../../../server/core/replica/membership/peer-urls.ts";
+import { dataFiles } from "../../../server/lib/data-files.ts";
 import type { Logger } from "../../../server/lib/logger.ts";
 import { shellQuote } from "../../../server/lib/shell-quote.ts";
 import { systemClock } from "../../../server/lib/system/system-clock.ts";
@@ -207,7 +208,7 @@ async function printNextSteps(
   if (result.sealedCas !== undefined && !new PkiDir(pkiDir).canSign) {
     context.warn(
       "The snapshot contains the CAs. Unless you have replaced them since, " +
-        `delete ${join(member.dataDir, "member")} and restore with --recovery-key-file to keep them.`,
+        `delete ${join(member.dataDir, dataFiles.member.name)} and restore with --recovery-key-file to keep them.`,
     );
   }
   if (new PkiDir(pkiDir).canSign) context.warn(describeCas(pkiDir, result.sealedCas, hasRestoredCas));

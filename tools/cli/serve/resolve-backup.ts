@@ -2,7 +2,7 @@
 import { resolve } from "node:path";
 import { awsSdkInstallCommand, BackupLocationError, parseLocation } from "../../../server/backup/location.ts";
 import type { BackupConfig } from "../../../server/config.ts";
-import { localBackupsName } from "../../../server/lifecycle/datadir/identity.ts";
+import { dataFiles } from "../../../server/lib/data-files.ts";
 import type { Problem } from "./setting.ts";
 import type { SettingsTable } from "./settings-table.ts";
 
@@ -30,7 +30,7 @@ export function resolveBackup(
   if (intervalMs < 1000 || intervalMs % 1000 !== 0)
     problems.push(table.problem("backup-interval", "at least 1s, in whole seconds", "1h"));
   if (maxBackups < 1) problems.push(table.problem("max-backups", "at least 1", "72"));
-  if (isLocal) return { location: resolve(managedDataDir, localBackupsName), intervalMs, maxBackups, isLocal };
+  if (isLocal) return { location: resolve(managedDataDir, dataFiles.backups.name), intervalMs, maxBackups, isLocal };
   if (location === "" || location === "none") {
     for (const name of ["backup-interval", "max-backups"])
       if (isSet(name)) warnings.push(`${table.label(name)} has no effect without --backup-location`);

@@ -2,6 +2,7 @@
 import { existsSync } from "node:fs";
 import { join } from "node:path";
 import type { MemberConfig } from "../../../../server/config.ts";
+import { dataFiles } from "../../../../server/lib/data-files.ts";
 import type { Logger } from "../../../../server/lib/logger.ts";
 import { StartError } from "../../../../server/lifecycle/datadir/identity.ts";
 import { clusterOf } from "../initial-cluster.ts";
@@ -16,7 +17,7 @@ import { clusterFromRecords } from "./srv-records.ts";
  * @throws StartError
  */
 export async function discover(config: MemberConfig, discovery: Discovery, logger: Logger): Promise<MemberConfig> {
-  if (existsSync(join(config.dataDir, "member", "identity.json"))) return config;
+  if (existsSync(join(config.dataDir, dataFiles.member.name, dataFiles.identity.name))) return config;
   const initialCluster =
     discovery.kind === "srv"
       ? await clusterFromRecords(discovery, config)
