@@ -25,7 +25,7 @@ import { limitGarbage } from "./lib/system/system-garbage.ts";
 import { prepareForTransfers } from "./lib/system/system-thread.ts";
 import { defragmentAtStart } from "./lifecycle/bootstrap/defragmentation.ts";
 import { passForceFence } from "./lifecycle/bootstrap/force-fence.ts";
-import { withForceChecks } from "./lifecycle/bootstrap/force-new-cluster.ts";
+import { explainFailedForce } from "./lifecycle/bootstrap/force-new-cluster.ts";
 import { ignoredBootstrapFlags } from "./lifecycle/bootstrap/ignored-bootstrap-flags.ts";
 import {
   discardUnfinishedRestore,
@@ -39,27 +39,23 @@ import { countRun, forgetCrashes, hasCrashedRepeatedly } from "./lifecycle/datad
 import {
   dataDirMismatchError,
   type Identity,
-  type InitialPeer,
-  loadIdentity,
   recordFeatureVersion,
   recoveryAdvice,
   StartError,
 } from "./lifecycle/datadir/identity.ts";
-import { resumeSetAside } from "./lifecycle/datadir/set-aside.ts";
 import { type MemberAudit, openAudit } from "./member/audit.ts";
 import { startAutoMaintenance } from "./member/auto-maintenance.ts";
 import { certificatesOf, openTls } from "./member/certificates.ts";
 import { describeCertificatesInUse } from "./member/certificates-in-use.ts";
 import { createClientHttpHandler, guardMemberHttp } from "./member/client-http-handler.ts";
 import { type ConnectionLimits, connectionLimits } from "./member/connection-limits.ts";
-import type { MemberContext } from "./member/context.ts";
+import { type MemberContext, randomId } from "./member/context.ts";
 import { type MemberCore, openMemberCore } from "./member/core.ts";
 import { DisposableStack } from "./member/disposable-stack.ts";
 import type { Env, MemberDirs } from "./member/env.ts";
 import { FeatureVersionMonitor } from "./member/feature-version-monitor.ts";
 import { checkClusterRecord, replaceClusterRecord, startScaleDown, writeClusterRecord } from "./member/kubernetes.ts";
 import { guardLocalBackups } from "./member/local-backups.ts";
-import { fetchCaKeysAfterJoin, openManagedPki, recordTlsRequired } from "./member/managed-pki.ts";
 import type { Membership } from "./member/membership.ts";
 import { MemberMemory, minSharedConnections } from "./member/memory.ts";
 import { describeDisks, describeMember, describeMemory, describeMoves } from "./member/metrics.ts";
@@ -70,24 +66,19 @@ import { startWithRepairs } from "./member/restart.ts";
 import { RevocationGuard } from "./member/revocation-guard.ts";
 import {
   adoptPeerUrls,
-  bootstrapConfigOf,
   checkDerivedPeerUrls,
   checkNoOtherCluster,
   checkOwnMove,
-  joinOverNetwork,
-  memberListFetcher,
   openMembership,
   peerUrlChecker,
-  randomId,
-  repairOverNetwork,
 } from "./member/system-membership.ts";
-import { fetchCluster } from "./peers/fetch-cluster.ts";
+import { type MemberCredentials, type PeerTls, startOverNetwork } from "./member/system-start.ts";
 import { PeerListener } from "./peers/peer-listener.ts";
-import { type PeerClientTls, peerClientTls } from "./peers/peer-tls.ts";
+import { peerClientTls } from "./peers/peer-tls.ts";
 import { PeerTransport } from "./peers/peer-transport.ts";
 import { DataDirMismatchError } from "./peers/peer-verifier.ts";
 import { PeerVersions } from "./peers/peer-versions.ts";
-import { type PeerTimeouts, peerTimeouts } from "./peers/timeouts.ts";
+import { peerTimeouts } from "./peers/timeouts.ts";
 import type { ManagedPki } from "./pki/managed-pki.ts";
 import type { Access } from "./services/auth/access.ts";
 import { type AuthComponents, createAuthComponents } from "./services/auth/auth-components.ts";
@@ -109,7 +100,6 @@ import { GrpcServer } from "./transport/grpc-server.ts";
 import type { HttpHandler } from "./transport/http/http-handler.ts";
 import { defaultLimits } from "./transport/limits.ts";
 import { parseListenUrl } from "./transport/listen-url.ts";
-import type { TlsContext } from "./transport/tls/tls-context.ts";
 import { gitSha, productVersion } from "./version.ts";
 
 /** Options of {@link startMember}. */
@@ -281,8 +271,8 @@ async function buildInDirs(
   const { clock, disk } = env;
   const removal = new AbortController();
   const backupSpace = await guardLocalBackups(context, dirs.dir);
-  const force = { disk, dir: dirs.dir, hasFlag: config.forceNewCluster, checkStore: () => env.checkStore?.(dirs.dir) };
-  const { credentials, hasCrashed, storage, core } = await withForceChecks(force, () =>
+  const force = { disk, dir: dirs.dir, hasFlag: config.forceNewCluster };
+  const { credentials, hasCrashed, storage, core } = await explainFailedForce(force, () =>
     openMember(context, dirs, () => {
       removal.abort();
       onRemoved();
@@ -328,10 +318,12 @@ async function buildInDirs(
   return { memberId, clusterId, ...urls, joinToken, replica, close, [Symbol.asyncDispose]: close };
 }
 
-/** Repairs, creates or joins what is missing, and opens the data. */
+/** Carries out the plan of this start, and opens the data. */
 async function openMember(context: MemberContext, dirs: MemberDirs, onRemoved: () => void) {
-  await resumeSetAside({ disk: context.env.disk, ...dirs });
-  const credentials = await identify(context, dirs);
+  const credentials = await startOverNetwork(context, dirs, {
+    openPeerTls: () => openPeerTls(context, dirs.dir),
+    openStatus: () => new RepairStatus(context, dirs.dir),
+  });
   const hasCrashed = await checkAfterCrashes(context, dirs);
   const storage = await openStorage(context, dirs);
   const core = await openCore(context, credentials, storage, onRemoved);
@@ -340,20 +332,6 @@ async function openMember(context: MemberContext, dirs: MemberDirs, onRemoved: (
 
 const servesClientTls = ({ listenClientUrls, listenClientHttpUrls }: MemberConfig): boolean =>
   [...listenClientUrls, ...listenClientHttpUrls].some((url) => parseListenUrl(url).isTls);
-
-/** Who the member is, and how it proves that to its peers. */
-interface MemberCredentials {
-  readonly identity: Identity;
-  /** Undefined unless the member manages its certificates. */
-  readonly pki: ManagedPki | undefined;
-  /** Returns the current TLS options for dialing a peer. Undefined without peer TLS, like `listenerTls`. */
-  readonly dialTls: (() => Promise<PeerClientTls>) | undefined;
-  readonly listenerTls: TlsContext | undefined;
-  readonly hasCrl: boolean;
-  readonly timeouts: PeerTimeouts;
-  /** Asks the peers for the current member list. */
-  readonly fetchMembers: (peers: readonly InitialPeer[]) => Promise<readonly InitialPeer[] | undefined>;
-}
 
 interface MemberStorage {
   readonly dirs: MemberDirs;
@@ -397,31 +375,12 @@ interface ClientListeners extends Pick<RunningMember, "clientUrls" | "httpUrls" 
   readonly clientMux: ConnectionMux;
 }
 
-/** Loads the member's peer certificates and IDs. At the first start, it founds or joins a cluster to get them. */
-async function identify(context: MemberContext, dirs: MemberDirs): Promise<MemberCredentials> {
+async function openPeerTls(context: MemberContext, dir: string): Promise<PeerTls> {
   const { env, config } = context;
-  const { dir } = dirs;
-  const { clock, disk } = env;
-  const pki = await openManagedPki(context, dir);
-  const peerTls = await certificatesOf(config.peerTls, dir, "peer", config.listenPeerUrls, clock);
+  const peerTls = await certificatesOf(config.peerTls, dir, "peer", config.listenPeerUrls, env.clock);
   const preference = preferFamilyOf(config.initialAdvertisePeerUrls.map(hostOf));
   const dialTls = peerTls && (async () => ({ ...(await peerClientTls(peerTls)), ...preference }));
-  const timeouts = peerTimeouts(config.electionTimeoutMs);
-  const logger = context.logger.child("peers/fetch-cluster");
-  const fetch = (urls: readonly string[]) =>
-    fetchCluster(urls, { clock, timeoutMs: timeouts.dialMs, logger, tls: dialTls });
-  const listenerTls = await openTls(context, "peer", peerTls);
-  const status = new RepairStatus(context, dir);
-  const onWait = (reason: string) => status.report(reason);
-  await repairOverNetwork(context, dirs, dialTls, onWait);
-  const join = () => joinOverNetwork(context, dir, { dialTls, listenerTls, pki, onWait });
-  const identity = await loadIdentity(disk, dir, bootstrapConfigOf(config), fetch, join);
-  await status.close();
-  if (pki !== undefined) await recordTlsRequired(context, dir);
-  // A member joins with a client-only certificate. Load the full one that it has now issued for its listener.
-  if (pki !== undefined && (await fetchCaKeysAfterJoin(pki, identity))) await listenerTls?.reload();
-  const fetchMembers = memberListFetcher(config, identity, fetch);
-  return { identity, pki, dialTls, listenerTls, hasCrl: peerTls?.crlFile !== undefined, timeouts, fetchMembers };
+  return { dialTls, listenerTls: await openTls(context, "peer", peerTls), hasCrl: peerTls?.crlFile !== undefined };
 }
 
 /** Counts this run. After repeated crashes, verifies the store's file before LMDB opens it, and returns true. */
@@ -520,7 +479,7 @@ async function openCore(
         movedMembers: config.movedMembers,
         peerVerifier,
         versions,
-        timeouts: credentials.timeouts,
+        timeouts: peerTimeouts(config.electionTimeoutMs),
         onUnreachable: (id) => peerHandler().onUnreachable(id),
         onRefused: (id) => peerHandler().onRefused(id),
         onConnected: (id) => peerHandler().onConnected(id),
@@ -604,7 +563,7 @@ async function listenForPeers(
     checksAddresses: config.verifyPeerAddresses,
     maxConnections: connections.peers,
     tls: listenerTls,
-    timeouts: credentials.timeouts,
+    timeouts: peerTimeouts(config.electionTimeoutMs),
     handler: core.peerHandler,
     peerVerifier: core.peerVerifier,
     versions: core.versions,

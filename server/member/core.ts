@@ -39,6 +39,7 @@ import {
 } from "../lifecycle/datadir/quarantine.ts";
 import { claimWalDir, defaultWalDir } from "../lifecycle/datadir/wal-dir.ts";
 import type { PeerVerifier } from "../peers/peer-verifier.ts";
+import type { ClusterCore } from "./context.ts";
 import type { MemberMemory } from "./memory.ts";
 import { WatchDriver } from "./watch-driver.ts";
 
@@ -83,11 +84,7 @@ export interface MemberCoreOptions<T extends Transport = Transport> {
   readonly onOpened: (close: () => Promise<void> | void) => void;
 }
 
-export interface MemberCore<T extends Transport = Transport> {
-  /** Not running until {@link MemberCore.start} is called. */
-  readonly replica: Replica;
-  readonly peerVerifier: PeerVerifier;
-  readonly transport: T;
+export interface MemberCore<T extends Transport = Transport> extends ClusterCore<T> {
   /** Receives messages and requests from peers. */
   readonly peerHandler: PeerHandler;
   /**
@@ -96,7 +93,6 @@ export interface MemberCore<T extends Transport = Transport> {
    * @throws DataDirMismatchError if a peer has recorded another data directory for this member.
    */
   readonly start: () => Promise<void>;
-  readonly backend: Backend;
   readonly hub: WatchHub;
   /** The history that this start replaced, if it did so only because `--force-new-cluster` was left on. */
   readonly reforcedHistoryId: bigint | undefined;

@@ -31,8 +31,8 @@ export interface Env {
    * @throws StorageError
    */
   openStore(dir: string, metrics: Metrics, logger: Logger): Promise<TableStore>;
-  /** @throws MissingDataError if the member under `dir` has had a store, whose file is now missing or empty. */
-  checkStoreExists?(dir: string): void;
+  /** Whether the store under `dir` has a file that is not empty. Writes nothing. */
+  hasStore?(dir: string): boolean;
   /**
    * Verifies the structure of the closed store under `dir`, if there is one.
    *

@@ -5,8 +5,7 @@ import { ScaleDown } from "../core/replica/membership/scale-down.ts";
 import { sleep } from "../lib/sleep.ts";
 import { readConfigMap, readReplicas, setConfigMapKey } from "../lib/system/system-kubernetes.ts";
 import { type Identity, StartError } from "../lifecycle/datadir/identity.ts";
-import type { MemberContext } from "./context.ts";
-import type { MemberCore } from "./core.ts";
+import type { ClusterCore, MemberContext } from "./context.ts";
 
 const recordOf = (statefulSet: string): string => `${statefulSet}-bootstrapped`;
 const purpose = "While this ConfigMap exists, pods with empty volumes do not create an empty cluster.";
@@ -108,7 +107,11 @@ async function updateRecord(context: MemberContext, update: (name: string) => Pr
 }
 
 /** Call it last, so that the member waits for a scale-down while everything else still runs. */
-export function startScaleDown(context: MemberContext, { replica, transport }: MemberCore, removed: AbortSignal): void {
+export function startScaleDown(
+  context: MemberContext,
+  { replica, transport }: ClusterCore,
+  removed: AbortSignal,
+): void {
   const { env, config, logger, parts, onFailed } = context;
   const { statefulSet } = config;
   if (statefulSet === undefined) return;

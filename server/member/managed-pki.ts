@@ -18,9 +18,8 @@ import { readDamage } from "../lifecycle/datadir/quarantine.ts";
 import { hasDirectoryId, knownMemberIds } from "../peers/known-directories.ts";
 import { ManagedPki } from "../pki/managed-pki.ts";
 import { PkiSetupError } from "../pki/start-policy.ts";
-import { parseListenUrl } from "../transport/listen-url.ts";
 import type { MemberContext } from "./context.ts";
-import { rejoinFileOf } from "./system-membership.ts";
+import { rejoinFileOf } from "./context.ts";
 
 /**
  * Returns undefined unless the member manages its certificates. Otherwise, the peer certificate exists afterwards.
@@ -30,10 +29,7 @@ import { rejoinFileOf } from "./system-membership.ts";
  */
 export async function openManagedPki(context: MemberContext, memberDir: string): Promise<ManagedPki | undefined> {
   const { config, env, logger, metrics, parts } = context;
-  if (config.pki === undefined) {
-    checkTlsNotLost(context, memberDir);
-    return undefined;
-  }
+  if (config.pki === undefined) return undefined;
   const pki = new ManagedPki({
     settings: config.pki,
     join: config.join,
@@ -61,7 +57,6 @@ export async function openManagedPki(context: MemberContext, memberDir: string):
       hasData: hasIdentity(env.disk, memberDir),
       hasRun: hasDirectoryId(env.disk, memberDir),
       requiresTls: requiresTls(env.disk, memberDir),
-      initialClusterSize: config.initialCluster.length,
       readMembers: () => readStoredMembers(context, memberDir),
     })
     .catch(rethrowAsStartError);
@@ -70,16 +65,6 @@ export async function openManagedPki(context: MemberContext, memberDir: string):
 
 const requiresTls = (disk: Disk, memberDir: string): boolean =>
   disk.list(memberDir).includes(dataFiles.requiresTls.name);
-
-/** Without this check, an omitted --pki-dir or an unmounted volume would make the member serve its data in plaintext. */
-function checkTlsNotLost({ config, env }: MemberContext, memberDir: string): void {
-  const urls = [...config.listenClientUrls, ...config.listenClientHttpUrls, ...config.listenPeerUrls];
-  if (!requiresTls(env.disk, memberDir) || urls.every((url) => parseListenUrl(url).isTls)) return;
-  throw new StartError(
-    `failed to find the PKI directory: ${config.dataDir} was used with managed certificates. ` +
-      `Set --pki-dir; to run without TLS for clients or peers, delete ${join(memberDir, dataFiles.requiresTls.name)}`,
-  );
-}
 
 /** Call it once the member has an identity. Until then, a restore may need the directory to be empty. */
 export async function recordTlsRequired({ env: { disk }, logger }: MemberContext, memberDir: string): Promise<void> {
@@ -121,7 +106,7 @@ async function readStoredMembers(
   const record = readDamage(env.disk, memberDir) && findRejoinRecord(env.disk, memberDir, undefined);
   if (record) return record.peerUrls.map((url) => ({ id: 0n, peerUrls: [url] }));
   // Rejects a data directory of a newer version before its store is opened.
-  const { initialPeers } = await loadIdentity(env.disk, memberDir, config, async () => undefined);
+  const { initialPeers } = loadIdentity(env.disk, memberDir, config);
   // Decides the result already. A pod with shared CAs gets here at every start.
   if (initialPeers.some(({ peerUrls }) => peerUrls.some((url) => url.startsWith("https:")))) return [...initialPeers];
   const store = await env.openStore(memberDir, metrics, logger.child("storage"));

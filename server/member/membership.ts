@@ -16,7 +16,7 @@ import { bootstrapsSingleMember } from "../lifecycle/bootstrap/former-cluster.ts
 import type { JoinConfig } from "../lifecycle/bootstrap/join.ts";
 import { localRejoinFile, type RejoinFile, RejoinFileWriter } from "../lifecycle/bootstrap/rejoin-file.ts";
 import { type DataDirs, removeSetAside } from "../lifecycle/datadir/set-aside.ts";
-import type { MemberCore } from "./core.ts";
+import type { ClusterCore } from "./context.ts";
 
 export interface MembershipOptions
   extends Pick<
@@ -25,7 +25,7 @@ export interface MembershipOptions
   > {
   readonly config: JoinConfig &
     Pick<MemberConfig, "maxLearners" | "heartbeatIntervalMs" | "electionTimeoutMs" | "autoRemoveAfterMs">;
-  readonly core: MemberCore;
+  readonly core: ClusterCore;
   readonly dirs: DataDirs;
   readonly rejoinFile: RejoinFile | undefined;
   /** Returns an unpredictable 64-bit number. */

@@ -12,14 +12,14 @@ import { type Identity, StartError } from "../lifecycle/datadir/identity.ts";
 import { requestSetAside } from "../lifecycle/datadir/set-aside.ts";
 import type { DialOptions } from "../peers/dial.ts";
 import type { PeerTransport } from "../peers/peer-transport.ts";
-import type { MemberContext } from "./context.ts";
-import type { MemberCore } from "./core.ts";
+import type { ClusterCore, MemberContext } from "./context.ts";
+import { rejoinFileOf } from "./context.ts";
 import type { MemberDirs } from "./env.ts";
-import { newMemberSender, rejoinFileOf } from "./system-membership.ts";
+import { newMemberSender } from "./system-start.ts";
 
 interface MoveOptions {
   readonly identity: Identity;
-  readonly core: MemberCore<PeerTransport> & { readonly hasLeader: Promise<void> };
+  readonly core: ClusterCore<PeerTransport> & { readonly hasLeader: Promise<void> };
   readonly dirs: MemberDirs;
   readonly tls: DialOptions["tls"];
 }

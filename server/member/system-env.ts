@@ -16,16 +16,12 @@ import { systemDisk as disk } from "../lib/system/system-disk.ts";
 import { migrateSchema } from "../lifecycle/bootstrap/schema-migration.ts";
 import { openDataDir, openWalDir } from "../lifecycle/datadir/data-dir.ts";
 import { lockDir } from "../lifecycle/datadir/dir-lock.ts";
-import { MissingDataError, wasRestored } from "../lifecycle/datadir/identity.ts";
+import { missingStoreError, wasRestored } from "../lifecycle/datadir/identity.ts";
 import { hasDirectoryId } from "../peers/known-directories.ts";
 import type { Env } from "./env.ts";
 
-function checkStoreExists(dir: string): void {
-  const storeDir = join(dir, dataFiles.store.name);
-  disk.makeDir(storeDir);
-  if (storeExists(storeDir) || !(hasDirectoryId(disk, dir) || wasRestored(disk, dir))) return;
-  throw new MissingDataError(`failed to open the store in ${storeDir}: data.mdb is missing or empty`);
-}
+const hasStore = (dir: string): boolean =>
+  disk.list(dir).includes(dataFiles.store.name) && storeExists(join(dir, dataFiles.store.name));
 
 export const systemEnv: Env = {
   clock,
@@ -51,8 +47,9 @@ export const systemEnv: Env = {
   async openStore(dir, metrics, logger) {
     // Do not create an empty store: it would supersede the real one, and would even pass the WAL check of a recently
     // restored member.
-    checkStoreExists(dir);
+    if (!hasStore(dir) && (hasDirectoryId(disk, dir) || wasRestored(disk, dir))) throw missingStoreError(dir);
     const storeDir = join(dir, dataFiles.store.name);
+    disk.makeDir(storeDir);
     const store = new LmdbStore({ dir: storeDir, clock, metrics, logger, checkRow });
     try {
       await fsyncCurrentGeneration(storeDir);
@@ -63,11 +60,10 @@ export const systemEnv: Env = {
       throw error;
     }
   },
-  checkStoreExists,
+  hasStore,
   async checkStore(dir) {
     const storeDir = join(dir, dataFiles.store.name);
-    disk.makeDir(storeDir);
-    if (storeExists(storeDir)) await checkStoreFile(join(currentGeneration(storeDir), "data.mdb"), clock);
+    if (hasStore(dir)) await checkStoreFile(join(currentGeneration(storeDir), "data.mdb"), clock);
   },
   async removeObsoleteStores(dir, logger) {
     await removeObsoleteGenerations(join(dir, dataFiles.store.name)).catch((error: unknown) => {

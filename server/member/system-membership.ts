@@ -1,194 +1,32 @@
-// Connects joining and automatic membership to real sockets, host names and tokens.
+// Connects automatic membership to real sockets, host names and tokens.
 
-import { randomBytes } from "node:crypto";
 import type { MemberConfig } from "../config.ts";
 import { ReplicaError } from "../core/replica/errors.ts";
-import type { NewMemberResponse } from "../core/replica/membership/join-protocol.ts";
-import {
-  areLoopback,
-  areRemote,
-  areSameUrls,
-  findPeerUrlProblem,
-  isValidPeerUrl,
-  reachableFlags,
-} from "../core/replica/membership/peer-urls.ts";
+import { areSameUrls, findPeerUrlProblem } from "../core/replica/membership/peer-urls.ts";
 import type { Replica } from "../core/replica/replica.ts";
 import { systemUser } from "../core/state/auth/auth-command.ts";
 import { StateError } from "../core/state/errors.ts";
 import { shellQuote } from "../lib/shell-quote.ts";
 import { sleep } from "../lib/sleep.ts";
 import { isLocalHost } from "../lib/system/system-hosts.ts";
-import { withCopyMarker } from "../lifecycle/bootstrap/copy-marker.ts";
-import { hasForceFile } from "../lifecycle/bootstrap/force-new-cluster.ts";
-import {
-  bootstrapsSingleMember,
-  type FormerClusterOptions,
-  findFormerCluster,
-} from "../lifecycle/bootstrap/former-cluster.ts";
 import { shouldAdoptPeerUrls } from "../lifecycle/bootstrap/ignored-bootstrap-flags.ts";
-import { findEarlierBackups, RestoreRequired } from "../lifecycle/bootstrap/initial-snapshot.ts";
-import { type JoinOptions, joinIfNeeded } from "../lifecycle/bootstrap/join.ts";
-import type { RejoinFile } from "../lifecycle/bootstrap/rejoin-file.ts";
-import { repairIfNeeded } from "../lifecycle/bootstrap/repair.ts";
-import {
-  type Identity,
-  type InitialPeer,
-  type JoinedCluster,
-  otherPeerUrls,
-  StartError,
-} from "../lifecycle/datadir/identity.ts";
+import { type Identity, type InitialPeer, otherPeerUrls, StartError } from "../lifecycle/datadir/identity.ts";
 import type { DialOptions } from "../peers/dial.ts";
-import { fetchCluster, fetchClusterAt, type RunningCluster } from "../peers/fetch-cluster.ts";
-import { sendNewMemberRequest } from "../peers/join-exchange.ts";
-import { type NewMemberListenerOptions, PeerListener } from "../peers/peer-listener.ts";
+import { fetchClusterAt, type RunningCluster } from "../peers/fetch-cluster.ts";
 import { peerTimeouts } from "../peers/timeouts.ts";
 import { parseEnrolledName, parseJoinToken, type TokenScope, verifyJoinToken } from "../pki/join-token.ts";
 import { recordTokenUse } from "../pki/token-store.ts";
 import { addressOf } from "../transport/call-context.ts";
-import type { TlsContext } from "../transport/tls/tls-context.ts";
-import type { MemberContext } from "./context.ts";
-import type { MemberCore } from "./core.ts";
-import type { Env, MemberDirs } from "./env.ts";
-import { findClusterRecord, preventEmptyCluster } from "./kubernetes.ts";
+import { type ClusterCore, type MemberContext, randomId, rejoinFileOf } from "./context.ts";
+import type { MemberDirs } from "./env.ts";
 import { Membership } from "./membership.ts";
 
-const maxConnections = 64;
 const maxUpdateAttempts = 5;
 /** How long a new member waits for its first message from the leader before it logs a warning. */
 const firstContactMs = 15_000;
 
-export const randomId = (): bigint => randomBytes(8).readBigUInt64BE();
-
-export function rejoinFileOf(
-  { disk }: Pick<Env, "disk">,
-  { rejoinFile, defaultRejoinFile }: MemberConfig,
-): RejoinFile | undefined {
-  const path = rejoinFile ?? defaultRejoinFile;
-  return path === undefined ? undefined : { disk, path, isDefault: rejoinFile === undefined };
-}
-
-/** Returns the function with which a member asks to join, to be repaired or to move. */
-export function newMemberSender({ env, config, logger }: MemberContext, dir: string, tls: DialOptions["tls"]) {
-  const { clock, disk } = env;
-  const timeoutMs = peerTimeouts(config.electionTimeoutMs).requestMs;
-  const options = { disk, dir, rejoinFile: rejoinFileOf(env, config), logger: logger.child("bootstrap/copy-marker") };
-  return withCopyMarker(options, (url, request) => sendNewMemberRequest(url, request, { tls, clock, timeoutMs }));
-}
-
 /** Undefined without managed certificates. */
-type Pki = { readonly hasNewCas: boolean; readonly sharedJoinToken: string | undefined } | undefined;
-
-interface JoinParts extends Pick<JoinOptions, "onWait"> {
-  readonly dialTls: DialOptions["tls"];
-  readonly listenerTls: TlsContext | undefined;
-  readonly pki: Pki;
-}
-
-/**
- * See {@link joinIfNeeded}.
- *
- * @throws RestoreRequired
- */
-export async function joinOverNetwork(
-  context: MemberContext,
-  dir: string,
-  { dialTls: tls, listenerTls, pki, onWait }: JoinParts,
-): Promise<JoinedCluster | undefined> {
-  const { env, config, logger, metrics, parts } = context;
-  const { clock, disk } = env;
-  await checkOwnPeerUrls(config);
-  // If the restore fails and its flag is removed, no empty cluster may take its place.
-  if (config.initialSnapshot !== undefined) await preventEmptyCluster(context);
-  const timeouts = peerTimeouts(config.electionTimeoutMs);
-  const stopped = new AbortController();
-  parts.add(() => stopped.abort());
-  const listen = async (handlers: Pick<NewMemberListenerOptions, "onNewMember" | "onHello">) => {
-    const listener = new PeerListener({
-      tls: listenerTls,
-      ...handlers,
-      reusePort: config.reusePort,
-      checksAddresses: config.verifyPeerAddresses,
-      maxConnections,
-      timeouts,
-      clock,
-      metrics,
-      logger: logger.child("peers/peer-listener"),
-    });
-    parts.add(() => listener.close());
-    for (const url of config.listenPeerUrls) await listener.listen(url);
-    return () => listener.close();
-  };
-  const { signal } = stopped;
-  const joinLogger = logger.child("bootstrap/join");
-  const stillStarting: NewMemberResponse = { kind: "wait", reason: "it is starting" };
-  const listenForHellos: FormerClusterOptions["listen"] = (onHello) =>
-    listen({ onHello, onNewMember: async () => stillStarting });
-  const token = config.join?.token ?? pki?.sharedJoinToken;
-  const joined = await joinIfNeeded({
-    config: { ...config, ...(config.join && { join: { ...config.join, token } }) },
-    disk,
-    dir,
-    clock,
-    logger: joinLogger,
-    signal,
-    rejoinFile: rejoinFileOf(env, config),
-    send: newMemberSender(context, dir, tls),
-    fetchMembers: async (urls) =>
-      (await fetchCluster(urls, { tls, clock, logger, timeoutMs: timeouts.dialMs }))?.members,
-    // Before `init` creates the CAs, it listens for former peers itself.
-    findFormerCluster: async () =>
-      pki?.hasNewCas
-        ? undefined
-        : findFormerCluster({ config, disk, dir, clock, logger: joinLogger, signal, listen: listenForHellos }),
-    // Members that share their CAs run in containers, and have no rejoin file that outlives their volumes.
-    findBootstrapObstacle: async () =>
-      (await findClusterRecord(config.statefulSet)) ??
-      (config.pki?.sharedCaDir === undefined ? undefined : findEarlierBackups(config, signal)),
-    // This also finds a port that is in use before the cluster has added the member.
-    listen: (respond) => listen({ onNewMember: async (request) => respond(request) }),
-    onWait,
-    randomId,
-  });
-  if (joined === undefined && config.initialSnapshot !== undefined) throw new RestoreRequired(config.initialSnapshot);
-  return joined;
-}
-
-/** See {@link repairIfNeeded}. An operator who forces a new cluster has chosen this member's data, so it stays in place. */
-export async function repairOverNetwork(
-  context: MemberContext,
-  { dir, walDir }: MemberDirs,
-  tls: DialOptions["tls"],
-  onWait: JoinOptions["onWait"],
-): Promise<void> {
-  const { env, config, logger, parts } = context;
-  const { clock, disk } = env;
-  if (config.forceNewCluster || hasForceFile(disk, dir)) return;
-  const stopped = new AbortController();
-  parts.add(() => stopped.abort());
-  await repairIfNeeded({
-    config,
-    disk,
-    dir,
-    walDir,
-    send: newMemberSender(context, dir, tls),
-    checkStore: () => env.checkStore?.(dir),
-    checkStoreExists: () => env.checkStoreExists?.(dir),
-    onWait,
-    randomId,
-    clock,
-    logger: logger.child("bootstrap/repair"),
-    signal: stopped.signal,
-  });
-}
-
-/**
- * Returns the flags from which a new member derives its IDs. A single member with shared CAs gets random ones, so that
- * {@link checkNoOtherCluster} can tell its cluster from an earlier one that was founded with the same flags.
- */
-export function bootstrapConfigOf(config: MemberConfig): MemberConfig {
-  if (config.pki?.sharedCaDir === undefined || !bootstrapsSingleMember(config)) return config;
-  return { ...config, initialClusterToken: randomId().toString(16) };
-}
+type Pki = { readonly sharedJoinToken: string | undefined } | undefined;
 
 /**
  * Members that share their CAs serve under one name, so clients could not tell two clusters among them apart. Call it
@@ -213,22 +51,6 @@ export async function checkNoOtherCluster(
     `failed to start the member: ${url} is in --initial-cluster, but belongs to another cluster than the data in ` +
       `${config.dataDir}. Move the data of the cluster that was replaced aside; its members then join the other`,
   );
-}
-
-/** @throws StartError if the members in `--join` could not dial this one. */
-async function checkOwnPeerUrls(config: MemberConfig): Promise<void> {
-  const { join, initialAdvertisePeerUrls: advertised, listenPeerUrls, peerTls } = config;
-  if (join === undefined) return;
-  const fail = (cause: string): StartError => {
-    const flags = reachableFlags(peerTls === undefined ? "http" : "https");
-    return new StartError(`failed to join the cluster: ${cause}; start this member with ${flags}`);
-  };
-  if (!advertised.every(isValidPeerUrl)) throw fail(`${advertised.join()} is not an http or https URL with a port`);
-  if (areLoopback(advertised) && (await areRemote(join.urls, isLocalHost)))
-    throw fail(`this member advertises ${advertised.join()}, which ${join.urls.join()} cannot reach`);
-  // A loopback listener may be behind a proxy, but the default URL almost surely means that the flag is missing.
-  if (listenPeerUrls.join() === "http://localhost:2380" && !areLoopback(advertised))
-    throw fail(`this member advertises ${advertised.join()}, but listens only on ${listenPeerUrls.join()}`);
 }
 
 /** Returns a function that fetches the current member list for a new member. It also tries the URLs in `--join`. */
@@ -261,7 +83,7 @@ export function peerUrlChecker(
 
 export function openMembership(
   context: MemberContext,
-  core: MemberCore,
+  core: ClusterCore,
   { dir, walDir }: MemberDirs,
   clusterId: bigint,
   tokenScope: () => TokenScope,

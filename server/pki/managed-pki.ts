@@ -46,7 +46,7 @@ import { endRetirement, retireDir, settleRetirement } from "./retire.ts";
 import { onRevocationsChanged } from "./revocation.ts";
 import { copySharedCas } from "./shared-cas.ts";
 import { createSidecarUser } from "./sidecar-user.ts";
-import { checkDataNotLost, type DataDirState, type PkiSettings, PkiSetupError, planCas } from "./start-policy.ts";
+import { type DataDirState, type PkiSettings, PkiSetupError, planCas } from "./start-policy.ts";
 
 /** Interval of the check whether a certificate is due. It compares wall clock times, so it survives a suspend. */
 export const renewalCheckIntervalMs = 60_000;
@@ -148,9 +148,7 @@ export class ManagedPki {
    * @throws PkiSetupError
    */
   async prepare(data: DataDirState): Promise<void> {
-    const { settings, join, readRejoinRecord } = this.#options;
-    checkDataNotLost(settings, data, () => join !== undefined || readRejoinRecord() !== undefined);
-    const { createsCas, securesExistingData } = await planCas(settings, data);
+    const { createsCas, securesExistingData } = await planCas(this.#options.settings, data);
     await this.#obtainCertificates(data.hasData, createsCas);
     if (securesExistingData) this.#logger.log("warn", upgradeWarning);
   }

@@ -1,9 +1,8 @@
-// Decides whether a member with managed certificates may start, and whether it may create CAs. Both checks keep a member
-// that has lost its data or its CAs from silently becoming a new cluster.
+// Decides whether a member with managed certificates may create CAs. A member that has lost them must not silently get new ones.
 import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { dataFiles } from "../lib/data-files.ts";
-import { caDirOf, endpointsFileOf } from "./pki-paths.ts";
+import { caDirOf } from "./pki-paths.ts";
 import type { SidecarUser } from "./sidecar-user.ts";
 
 /** See `pki` in the member's configuration. */
@@ -24,31 +23,12 @@ export interface DataDirState {
   readonly hasRun: boolean;
   /** Whether it has the file `requires-tls`. */
   readonly requiresTls: boolean;
-  /** The number of members in `--initial-cluster`. */
-  readonly initialClusterSize: number;
   readonly readMembers: () => Promise<readonly { readonly peerUrls: readonly string[] }[]>;
 }
 
 /** The member cannot start with its certificates. The message gives the remedy. */
 export class PkiSetupError extends Error {
   override readonly name = "PkiSetupError";
-}
-
-/**
- * Rejects a member that has served before and would now create an empty cluster. Only `init` may do that.
- *
- * @param canJoin Whether the member has `--join` or a rejoin file.
- * @throws PkiSetupError
- */
-export function checkDataNotLost(settings: PkiSettings, data: DataDirState, canJoin: () => boolean): void {
-  if (data.hasData || data.hasRun || settings.isInit || data.initialClusterSize > 1) return;
-  const hasServed = existsSync(endpointsFileOf(settings.dir));
-  if (!hasServed || canJoin()) return;
-  const remedy = settings.sharedCaDir ? `delete ${settings.dir}` : "run `quorate init`";
-  throw new PkiSetupError(
-    `failed to start the member: ${data.path} has no data, but its PKI directory belongs to a cluster. Restore a ` +
-      `backup, or start with --join; to create an empty cluster, ${remedy}`,
-  );
 }
 
 export interface CaPlan {

@@ -21,16 +21,15 @@ import { dataFiles } from "../../lib/data-files.ts";
 import type { Disk } from "../../lib/disk.ts";
 import type { Logger } from "../../lib/logger.ts";
 import { nextTurn } from "../../lib/sleep.ts";
-import { hasDirectoryId, type KnownDirectories } from "../../peers/known-directories.ts";
+import type { KnownDirectories } from "../../peers/known-directories.ts";
 import {
-  hasIdentity,
   type Identity,
   type InitialPeer,
   lostQuorumAdvice,
   MissingDataError,
   StartError,
 } from "../datadir/identity.ts";
-import { copyBackAdvice, describeSetAside, isSettingAside } from "../datadir/set-aside.ts";
+import { copyBackAdvice, describeSetAside } from "../datadir/set-aside.ts";
 import { createForceFence } from "./force-fence.ts";
 import type { RegistrationOptions } from "./register-data-dir.ts";
 
@@ -56,9 +55,9 @@ export interface ForceOptions {
 }
 
 /** No working cluster can be made from this data. */
-class UnforceableError extends StartError {}
+export class UnforceableError extends StartError {}
 /** An interrupted operation has left the data in two places. Any normal start completes it, also without a quorum. */
-class UnfinishedError extends UnforceableError {}
+export class UnfinishedError extends UnforceableError {}
 
 const scanBytes = 1024 * 1024;
 const scrubStepRows = 10_000;
@@ -76,27 +75,22 @@ export async function removeForceFile(disk: Disk, dir: string): Promise<void> {
   await disk.syncDir(dir);
 }
 
-const noDataText = "--force-new-cluster requires existing member data in --data-dir (omit it after a snapshot restore)";
+export const noDataText =
+  "--force-new-cluster requires existing member data in --data-dir (omit it after a snapshot restore)";
 
-export interface ForceCheckOptions extends Pick<ForceOptions, "disk" | "dir"> {
+export interface ForceRequest extends Pick<ForceOptions, "disk" | "dir"> {
   readonly hasFlag: boolean;
-  /** Verifies the structure of the store's file, before LMDB opens it. */
-  readonly checkStore: () => Promise<void> | undefined;
 }
 
 /**
- * Calls `open`, which opens the member's data and calls {@link forceNewCluster}. A forced start without data fails first,
- * because `open` would move data, create CAs, or found or join a cluster.
+ * Calls `open`, which opens the member's data and calls {@link forceNewCluster}.
  *
  * @throws StartError if the start is forced and the data is unfit. It has no cause, so the damage is not recorded.
  */
-export async function withForceChecks<T>(options: ForceCheckOptions, open: () => Promise<T>): Promise<T> {
-  const { disk, dir, hasFlag, checkStore } = options;
+export async function explainFailedForce<T>(options: ForceRequest, open: () => Promise<T>): Promise<T> {
+  const { disk, dir, hasFlag } = options;
   if (!hasFlag && !hasForceFile(disk, dir)) return open();
   try {
-    if (isSettingAside(disk, dir)) throw new UnfinishedError("this member has begun to set its data aside");
-    if (!hasIdentity(disk, dir) || !hasDirectoryId(disk, dir)) throw new UnforceableError(noDataText);
-    await checkStore();
     return await open();
   } catch (error) {
     if (!(error instanceof UnforceableError || error instanceof MissingDataError || isCorruption(error))) throw error;
@@ -107,7 +101,7 @@ export async function withForceChecks<T>(options: ForceCheckOptions, open: () =>
   }
 }
 
-function remedyFor(error: Error, { disk, dir }: ForceCheckOptions): string {
+function remedyFor(error: Error, { disk, dir }: ForceRequest): string {
   if (error instanceof UnfinishedError)
     return "Start it once without --force-new-cluster to complete that, and try again.";
   const withQuorum = "If the other members have a quorum, start this one without --force-new-cluster.";

@@ -25,7 +25,7 @@ export interface FormerCluster
 type FounderConfig = Pick<MemberConfig, "join" | "initialCluster" | "initialClusterState" | "initialAdvertisePeerUrls">;
 
 export interface FormerClusterOptions {
-  readonly config: FounderConfig & Pick<MemberConfig, "electionTimeoutMs">;
+  readonly config: Pick<MemberConfig, "initialAdvertisePeerUrls" | "electionTimeoutMs">;
   readonly disk: Disk;
   /** The member directory. */
   readonly dir: string;
@@ -50,24 +50,28 @@ export const mayHaveFormerPeers = (config: FounderConfig): boolean =>
   bootstrapsSingleMember(config) && !areLoopback(config.initialAdvertisePeerUrls);
 
 /**
- * Returns the cluster whose members dial this one, if any. The result is stored in the data directory, because they
- * stop dialing in the middle of the rejoin, when the former member is removed.
+ * Returns what {@link listenForFormerPeers} has found, if anything.
  *
  * @throws StartError
  */
-export async function findFormerCluster(options: FormerClusterOptions): Promise<FormerCluster | undefined> {
-  const { config, disk, dir, clock, logger, signal } = options;
+export function readFormerCluster(disk: Disk, dir: string): FormerCluster | undefined {
+  if (!disk.list(dir).includes(fileName)) return undefined;
   const path = join(dir, fileName);
   const remedy = `stop the other members or remove this one from their cluster, and delete ${path}`;
-  if (disk.list(dir).includes(fileName)) {
-    try {
-      return { ...(readCheckedJson(disk, path) as FormerCluster), remedy };
-    } catch (cause) {
-      const message = `failed to read ${path}: ${(cause as Error).message}; delete it and start with --join`;
-      throw new StartError(message, { cause });
-    }
+  try {
+    return { ...(readCheckedJson(disk, path) as FormerCluster), remedy };
+  } catch (cause) {
+    const message = `failed to read ${path}: ${(cause as Error).message}; delete it and start with --join`;
+    throw new StartError(message, { cause });
   }
-  if (!mayHaveFormerPeers(config)) return undefined;
+}
+
+/**
+ * Resolves to whether the members of a cluster dial this one. They are stored in the data directory, because they stop
+ * dialing in the middle of the rejoin, when the former member is removed.
+ */
+export async function listenForFormerPeers(options: FormerClusterOptions): Promise<boolean> {
+  const { config, disk, dir, clock, logger, signal } = options;
   const waitMs = redialCycleMs(config.electionTimeoutMs);
   logger.log("info", "listening for members of an existing cluster before founding one", { "wait-ms": waitMs });
   let clusterId: bigint | undefined;
@@ -83,12 +87,12 @@ export async function findFormerCluster(options: FormerClusterOptions): Promise<
   await sleep(clock, waitMs, signal);
   await close();
   signal.throwIfAborted();
-  if (clusterId === undefined) return undefined;
+  if (clusterId === undefined) return false;
   const found = { clusterId: clusterId.toString(16), peerUrls: [...peerUrls] };
-  await writeCheckedJson(disk, dir, path, found);
+  await writeCheckedJson(disk, dir, join(dir, fileName), found);
   logger.log("warn", "members of an existing cluster are dialing this one; rejoining instead of founding a cluster", {
     "cluster-id": found.clusterId,
     "peer-urls": found.peerUrls,
   });
-  return { ...found, remedy };
+  return true;
 }

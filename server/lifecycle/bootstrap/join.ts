@@ -1,5 +1,5 @@
-// Decides what a member with an empty data directory does: bootstrap from its flags, or join a running cluster under a
-// new ID. A member that has any sign of an existing cluster never bootstraps; it waits until it can join.
+// Asks a running cluster for a new ID or for a repair, and asks the other initial members whether a cluster exists. A
+// member waits for an answer for as long as necessary: silence never means that there is no cluster.
 import { join } from "node:path";
 import type { MemberConfig } from "../../config.ts";
 import type {
@@ -9,25 +9,18 @@ import type {
   RepairRequest,
 } from "../../core/replica/membership/join-protocol.ts";
 import { areSameUrls } from "../../core/replica/membership/peer-urls.ts";
-import type { Member } from "../../core/state/cluster/member-codec.ts";
 import { memberIdOf } from "../../core/state/cluster/member-id.ts";
 import { acceptedFeatureVersions } from "../../core/state/feature-version.ts";
+import { assert } from "../../lib/assert.ts";
 import { readCheckedJson, writeCheckedJson } from "../../lib/checked-json.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { dataFiles } from "../../lib/data-files.ts";
 import type { Disk } from "../../lib/disk.ts";
 import type { Logger } from "../../lib/logger.ts";
 import { sleep } from "../../lib/sleep.ts";
-import { hasDirectoryId } from "../../peers/known-directories.ts";
-import {
-  type JoinedCluster,
-  lostQuorumAdvice,
-  otherPeerUrls,
-  recoveryAdvice,
-  StartError,
-} from "../datadir/identity.ts";
+import { type JoinedCluster, lostQuorumAdvice, otherPeerUrls, StartError } from "../datadir/identity.ts";
 import { describeSetAside } from "../datadir/set-aside.ts";
-import type { FormerCluster } from "./former-cluster.ts";
+import { type FormerCluster, readFormerCluster } from "./former-cluster.ts";
 import { findRejoinRecord, type RejoinFile } from "./rejoin-file.ts";
 
 export type JoinConfig = Pick<
@@ -49,14 +42,12 @@ export interface JoinOptions {
   /** The member directory. */
   readonly dir: string;
   readonly rejoinFile: RejoinFile | undefined;
-  /** Called if there is no rejoin file. Looks for other signs that this member belonged to a cluster. */
-  readonly findFormerCluster?: () => Promise<FormerCluster | undefined>;
+  /** The join token that shared CAs imply. It is used with `--join`, unless the flags have one. */
+  readonly sharedToken?: string | undefined;
   /** Called before an empty cluster is bootstrapped. Resolves to the reason why it must not be, if any. */
   readonly findBootstrapObstacle?: () => Promise<string | undefined>;
   /** Sends a request to a peer URL. Rejects if there is no response within a timeout. */
   readonly send: (url: string, request: NewMemberRequest) => Promise<NewMemberResponse>;
-  /** Fetches the member list. Resolves to undefined if no member responds. */
-  readonly fetchMembers: (peerUrls: readonly string[]) => Promise<readonly Member[] | undefined>;
   /** Responds to other new members on the peer URLs, until the returned function is called. */
   readonly listen: (respond: (request: NewMemberRequest) => NewMemberResponse) => Promise<() => Promise<void>>;
   /** Called with the reason before each wait for the cluster. */
@@ -67,7 +58,7 @@ export interface JoinOptions {
   readonly signal: AbortSignal;
 }
 
-export type JoinerOptions = Omit<JoinOptions, "rejoinFile" | "fetchMembers" | "listen">;
+export type JoinerOptions = Omit<JoinOptions, "rejoinFile" | "listen">;
 
 const retryMs = 500;
 /** Looking for an obstacle may list an S3 bucket. */
@@ -80,64 +71,62 @@ const reminderMs = 60_000;
 const pendingFileName = dataFiles.pendingJoin.name;
 
 /**
- * Joins the cluster as a learner, waiting for as long as necessary. Resolves to undefined if the member should
- * bootstrap from its flags or restore its initial snapshot instead. Call it only if the member has no identity.
+ * Returns what the member's files say about its former cluster.
  *
- * @throws StartError if the cluster rejects a member that has never belonged to it, or a single one must not bootstrap.
+ * @throws StartError
  */
-export async function joinIfNeeded(options: JoinOptions): Promise<JoinedCluster | undefined> {
-  const { config, rejoinFile, disk, dir } = options;
+export function findRecord({ disk, dir, rejoinFile }: JoinOptions): FormerCluster | undefined {
   const stored = findRejoinRecord(disk, dir, rejoinFile);
-  const record = stored ? { ...stored, remedy: `delete ${stored.path}` } : await options.findFormerCluster?.();
-  const { name, initialCluster, initialClusterState, initialSnapshot } = config;
-  const setAside = describeSetAside(disk, dir);
-  // A new cluster would delete that data, which may be the last copy.
-  if (setAside !== undefined && record === undefined && config.join === undefined)
-    throw new StartError(`failed to rejoin the cluster: the rejoin file is missing; start with --join. ${setAside}`);
-  if (config.join === undefined && record === undefined) {
-    const obstacle = initialClusterState === "new" ? await options.findBootstrapObstacle?.() : undefined;
-    if (obstacle !== undefined) throw new StartError(`failed to bootstrap a cluster: ${obstacle}`);
-    return undefined;
-  }
-  const isRestoring = initialSnapshot !== undefined;
-  if (initialClusterState === "existing" && !isRestoring && (await wasAddedManually(options, record))) return undefined;
-  if (hasDirectoryId(disk, dir)) {
-    throw new StartError(
-      `failed to join the cluster: ${config.dataDir} has data but no identity.json. ${recoveryAdvice}`,
-    );
-  }
-  const isListed = initialCluster.length > 1 && initialCluster.some((member) => member.name === name);
-  const isNew = record === undefined && setAside === undefined;
-  let mayBootstrap = isListed && (initialClusterState === "new" || isRestoring) && isNew;
-  // A caller with another token has other IDs. Confirming it would let two clusters bootstrap at the same URLs.
-  const initialIds = initialCluster.map(({ peerUrls }) => memberIdOf(peerUrls, bootstrapTokenOf(config)));
-  const close = await options.listen(({ kind, memberId }) =>
-    kind === "bootstrap-check" && mayBootstrap && initialIds.includes(memberId)
-      ? { kind: "id-unused", hasBootstrapped: false }
-      : { kind: "wait", reason: "it has no data and is waiting to join too" },
-  );
+  return stored ? { ...stored, remedy: `delete ${stored.path}` } : readFormerCluster(disk, dir);
+}
+
+/**
+ * Joins the cluster as a learner.
+ *
+ * @param confirms Whether the member confirms to the other initial members that it has no data, until it has joined.
+ * @throws StartError if the cluster rejects a member that has never belonged to it.
+ */
+export async function joinCluster(
+  options: JoinOptions,
+  record: FormerCluster | undefined,
+  { confirms }: { readonly confirms: boolean },
+): Promise<JoinedCluster> {
+  const close = await listenWhileJoining(options, () => confirms);
   try {
-    const joiner = new Joiner(options, record);
-    // Only the first member restores. The others keep confirming that they have no data, until they have joined it.
-    if (isRestoring && initialCluster[0]?.name !== name) return await joiner.join();
-    const mayRestore = mayBootstrap && isRestoring;
-    mayBootstrap &&= await joiner.isNewCluster();
-    return mayBootstrap ? undefined : await joiner.join({ mayRestore });
+    const joined = await new Joiner(options, record).join();
+    assert(joined !== undefined, "a member that may not restore waits until it has joined");
+    return joined;
   } finally {
     await close();
   }
 }
 
+/** Like {@link joinCluster}, but resolves to undefined if all other initial members confirm that no cluster exists. */
+export async function joinUnlessNew(options: JoinOptions): Promise<JoinedCluster | undefined> {
+  let mayBeNew = true;
+  const close = await listenWhileJoining(options, () => mayBeNew);
+  try {
+    const joiner = new Joiner(options, undefined);
+    mayBeNew = await joiner.isNewCluster();
+    return mayBeNew ? undefined : await joiner.join({ mayRestore: options.config.initialSnapshot !== undefined });
+  } finally {
+    await close();
+  }
+}
+
+function listenWhileJoining({ config, listen }: JoinOptions, confirms: () => boolean): Promise<() => Promise<void>> {
+  // A caller with another token has other IDs. Confirming it would let two clusters bootstrap at the same URLs.
+  const initialIds = config.initialCluster.map(({ peerUrls }) => memberIdOf(peerUrls, bootstrapTokenOf(config)));
+  return listen(({ kind, memberId }) =>
+    kind === "bootstrap-check" && confirms() && initialIds.includes(memberId)
+      ? { kind: "id-unused", hasBootstrapped: false }
+      : { kind: "wait", reason: "it has no data and is waiting to join too" },
+  );
+}
+
 /** A restore has IDs of its own, so that only members without data that would restore the same snapshot confirm it. */
 const bootstrapTokenOf = ({ initialClusterToken, initialSnapshot }: JoinConfig): string =>
   initialSnapshot === undefined ? initialClusterToken : `${initialClusterToken} ${initialSnapshot}`;
-
-/** Whether the cluster lists a member at this one's peer URLs that has never started, as after `member add`. */
-async function wasAddedManually({ config, fetchMembers }: JoinOptions, record?: FormerCluster): Promise<boolean> {
-  const members = await fetchMembers(otherPeerUrls(config));
-  const own = members?.find(({ peerUrls }) => areSameUrls(peerUrls, config.initialAdvertisePeerUrls));
-  return own !== undefined && own.name === "" && own.id.toString(16) !== record?.memberId;
-}
 
 /** Returns undefined for a member that has never belonged to a cluster. */
 function adviceFor({ disk, dir }: JoinerOptions, record: FormerCluster | undefined): string | undefined {
@@ -248,7 +237,7 @@ export class Joiner {
   }
 
   #requestOf(memberId: bigint): JoinRequest {
-    const { config } = this.#options;
+    const { config, sharedToken } = this.#options;
     const advertised = config.initialAdvertisePeerUrls;
     // With unchanged flags, the member is still at the URLs at which it last ran.
     const own = this.#record?.own;
@@ -258,7 +247,7 @@ export class Joiner {
       peerUrls: [...(own && areSameUrls(own.advertised, advertised) ? own.registered : advertised)].sort(),
       clusterId: BigInt(`0x${this.#record?.clusterId ?? 0}`),
       maxFeatureVersion: acceptedFeatureVersions(config).max,
-      token: config.join?.token,
+      token: config.join && (config.join.token ?? sharedToken),
       credential: this.#record?.credential,
     };
   }

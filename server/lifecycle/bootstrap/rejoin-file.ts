@@ -32,19 +32,34 @@ export interface RejoinFile {
   readonly isDefault: boolean;
 }
 
+/** @throws StartError if its directory cannot be read. */
+function exists({ disk, path, isDefault }: RejoinFile): boolean {
+  try {
+    return disk.list(dirname(path)).includes(basename(path));
+  } catch (cause) {
+    // A service account may have no usable home directory. It cannot have written the file there either.
+    if (isDefault || (cause as NodeJS.ErrnoException).code === "ENOENT") return false;
+    throw new StartError(`failed to read the rejoin file ${path}: ${(cause as Error).message}`, { cause });
+  }
+}
+
+/** An unreadable directory may have the file. {@link readRejoinFile} reports the error, if the member needs the file. */
+export function mayExist(file: RejoinFile): boolean {
+  try {
+    return exists(file);
+  } catch {
+    return true;
+  }
+}
+
 /**
  * Returns undefined if the file does not exist.
  *
  * @throws StartError if it cannot be read. A member must not take that for a first start.
  */
-export function readRejoinFile({ disk, path, isDefault }: RejoinFile): RejoinRecord | undefined {
-  try {
-    if (!disk.list(dirname(path)).includes(basename(path))) return undefined;
-  } catch (cause) {
-    // A service account may have no usable home directory. It cannot have written the file there either.
-    if (isDefault || (cause as NodeJS.ErrnoException).code === "ENOENT") return undefined;
-    throw new StartError(`failed to read the rejoin file ${path}: ${(cause as Error).message}`, { cause });
-  }
+export function readRejoinFile(file: RejoinFile): RejoinRecord | undefined {
+  if (!exists(file)) return undefined;
+  const { disk, path } = file;
   try {
     const record = readCheckedJson(disk, path) as RejoinRecord;
     if (record.format !== 1) throw new Error(`it was written by a newer version (format ${record.format})`);

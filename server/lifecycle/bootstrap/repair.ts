@@ -6,28 +6,22 @@ import { CorruptStoreError, isCorruption } from "../../core/replica/maintenance/
 import { unreadableText } from "../../core/storage/backend.ts";
 import { dataFiles } from "../../lib/data-files.ts";
 import { sleep } from "../../lib/sleep.ts";
-import { hasDirectoryId } from "../../peers/known-directories.ts";
-import { hasIdentity, MissingDataError, recoveryAdvice, StartError } from "../datadir/identity.ts";
+import { recoveryAdvice, StartError } from "../datadir/identity.ts";
 import {
   type Damage,
   isQuarantined,
   liftQuarantine,
   quarantineDamaged,
   quarantinePathOf,
-  readDamage,
 } from "../datadir/quarantine.ts";
 import { type DataDirs, setAside } from "../datadir/set-aside.ts";
-import { checkWalDir, defaultWalDir, hasDefaultWal } from "../datadir/wal-dir.ts";
 import { Joiner, type JoinerOptions } from "./join.ts";
-import { openDirectories } from "./register-data-dir.ts";
 import { localRejoinFile, readRejoinFile } from "./rejoin-file.ts";
 
 /** The member has recorded that its data is damaged, or must be replaced at a new address. Its next start repairs it. */
 export class RepairRequiredError extends StartError {}
 
 export interface RepairOptions extends JoinerOptions, DataDirs {
-  /** @throws MissingDataError if the store's file is missing. */
-  readonly checkStoreExists: () => void;
   /** Reads and verifies all pages of the store's file, without LMDB. */
   readonly checkStore?: () => Promise<void> | undefined;
 }
@@ -65,16 +59,14 @@ export async function recordDamage({ disk, dir }: DataDirs, error: unknown): Pro
 }
 
 /**
- * Does nothing unless {@link recordDamage} has quarantined the data directory, or a file is missing from it. Waits for
- * as long as necessary.
+ * Resolves once the data is set aside, or its quarantine is lifted. Waits for as long as necessary.
  *
  * @throws StartError if the cluster cannot repair this member. Its data is unchanged.
  */
-export async function repairIfNeeded(options: RepairOptions): Promise<void> {
+export async function repair(options: RepairOptions, damage: Damage): Promise<void> {
   const { disk, dir, walDir = dir, logger } = options;
-  const damage = await findDamage(options);
-  const record = damage === undefined ? undefined : readRejoinFile(localRejoinFile(disk, dir));
-  if (damage === undefined || record === undefined) return;
+  const record = readRejoinFile(localRejoinFile(disk, dir));
+  if (record === undefined) throw new StartError(`${damage.cause}. ${recoveryAdvice}`);
   const fields = { "local-member-id": record.memberId, error: damage.cause };
   logger.log("error", "this member's data is corrupt or lost; asking the cluster to repair it", fields);
   const asItIs = damage.isUsable ? ` To start this member as it is, delete ${quarantinePathOf(dir)}.` : "";
@@ -118,34 +110,4 @@ async function waitUntilReadable(options: RepairOptions, signal: AbortSignal): P
       logger.log("warn", "failed to verify the store; retrying", { error: (error as Error).message });
     }
   }
-}
-
-/**
- * Missing files are not recorded, because every start finds them. If they were only misplaced on all members, a
- * quarantine would keep the cluster from starting once they are back.
- *
- * @throws StartError if the WAL may be elsewhere. A repair would then move the WAL to another disk, or discard another member's.
- */
-async function findDamage(options: RepairOptions): Promise<Damage | undefined> {
-  const { disk, dir } = options;
-  const recorded = readDamage(disk, dir);
-  // A member that is quarantined for another reason, such as a superseded cluster, must not be repaired.
-  if (recorded === undefined && isQuarantined(disk, dir)) return undefined;
-  try {
-    await checkFilesExist(options);
-  } catch (error) {
-    if (error instanceof MissingDataError) return { cause: error.reason, isUsable: false };
-    // The start meets a corrupt file again, and records it.
-    if (!isCorruption(error)) throw error;
-  }
-  return recorded;
-}
-
-/** A first start writes the identity, the store, the directory ID and the WAL in that order, so each implies the earlier ones. */
-async function checkFilesExist({ disk, dir, walDir, randomId, checkStoreExists }: RepairOptions): Promise<void> {
-  if (hasDirectoryId(disk, dir)) {
-    checkWalDir(disk, dir, walDir ?? defaultWalDir(dir), await openDirectories(disk, dir, randomId));
-    if (!hasIdentity(disk, dir)) throw new MissingDataError(`identity.json is missing from ${dir}`);
-    checkStoreExists();
-  } else if (hasDefaultWal(disk, dir)) throw new MissingDataError(`directories.json is missing from ${dir}`);
 }

@@ -66,6 +66,9 @@ export class MissingDataError extends StartError {
   }
 }
 
+export const missingStoreError = (dir: string): MissingDataError =>
+  new MissingDataError(`failed to open the store in ${join(dir, dataFiles.store.name)}: data.mdb is missing or empty`);
+
 const fileName = dataFiles.identity.name;
 
 export const hasIdentity = (disk: Disk, dir: string): boolean => disk.list(dir).includes(fileName);
@@ -98,32 +101,28 @@ export interface JoinedCluster extends RunningCluster {
   readonly memberId: bigint;
 }
 
+/** @throws StartError or FeatureVersionError */
+export function loadIdentity(disk: Disk, dir: string, config: IdentityConfig): Identity {
+  const identity = readIdentity(disk, join(dir, fileName));
+  const accepted = acceptedFeatureVersions(config);
+  checkFeatureVersion(`open the data directory ${config.dataDir}`, identity.featureVersion, accepted);
+  return identity;
+}
+
 /**
- * Reads the member's identity. At the first start, creates it and writes it durably.
+ * Durably writes the identity of a member that has joined a cluster, or else of an initial member of a new one.
  *
- * @param fetchCluster Queries the given peer URLs in order and returns the first response. Used when joining an
- *   existing cluster.
- * @param joinIfNeeded Called at the first start. The bootstrap flags apply only if it resolves to undefined.
  * @throws StartError or FeatureVersionError, in which case nothing was written.
  */
-export async function loadIdentity(
+export async function createIdentity(
   disk: Disk,
   dir: string,
   config: IdentityConfig,
-  fetchCluster: (peerUrls: readonly string[]) => Promise<RunningCluster | undefined>,
-  joinIfNeeded?: () => Promise<JoinedCluster | undefined>,
+  joined: JoinedCluster | undefined,
 ): Promise<Identity> {
-  const accepted = acceptedFeatureVersions(config);
-  if (hasIdentity(disk, dir)) {
-    const identity = readIdentity(disk, join(dir, fileName));
-    checkFeatureVersion(`open the data directory ${config.dataDir}`, identity.featureVersion, accepted);
-    return identity;
-  }
-  let joined = await joinIfNeeded?.();
-  if (config.initialClusterState === "existing") joined ??= await findInCluster(config, fetchCluster);
   const identity: StoredIdentity =
-    joined === undefined ? createIdentity(config) : { ...joined, initialMembers: [], initialPeers: joined.members };
-  checkFeatureVersion("join the cluster", identity.featureVersion, accepted);
+    joined === undefined ? initialIdentityOf(config) : { ...joined, initialMembers: [], initialPeers: joined.members };
+  checkFeatureVersion("join the cluster", identity.featureVersion, acceptedFeatureVersions(config));
   await writeIdentity(disk, dir, identity);
   return identity;
 }
@@ -132,45 +131,13 @@ export async function loadIdentity(
 export const otherPeerUrls = ({ name, initialCluster }: Pick<MemberConfig, "name" | "initialCluster">): string[] =>
   initialCluster.filter((member) => member.name !== name).flatMap(({ peerUrls }) => peerUrls);
 
-/** Finds this member in the member list of the running cluster by its peer URLs. */
-async function findInCluster(
-  config: IdentityConfig,
-  fetchCluster: (peerUrls: readonly string[]) => Promise<RunningCluster | undefined>,
-): Promise<JoinedCluster> {
-  const others = otherPeerUrls(config);
-  const ownUrls = [...config.initialAdvertisePeerUrls].sort().join();
-  const ownIn = ({ members }: RunningCluster) =>
-    members.find(({ peerUrls }) => [...peerUrls].sort().join() === ownUrls);
-  let cluster = await fetchCluster(others);
-  // A lagging member may not know about this one yet, so try each URL in first position.
-  for (let first = 1; first < others.length && cluster !== undefined && ownIn(cluster) === undefined; first++) {
-    cluster = (await fetchCluster([...others.slice(first), ...others.slice(0, first)])) ?? cluster;
-  }
-  if (cluster === undefined) {
-    throw new StartError(
-      `failed to join the cluster: no member responded at ${others.join(", ") || "(no other member in --initial-cluster)"}; ` +
-        "check that --initial-cluster matches the peer URLs in `quorate member list` and that a quorum of those members " +
-        "is running. With managed certificates, use --join and --token instead. " +
-        "Use --initial-cluster-state new only to bootstrap a new cluster",
-    );
-  }
-  const own = ownIn(cluster);
-  if (own === undefined) {
-    throw new StartError(
-      `failed to join the cluster: it has no member with the peer URLs ${ownUrls}; ` +
-        `add it first: quorate member add ${config.name} --peer-urls=${ownUrls}`,
-    );
-  }
-  return { ...cluster, memberId: own.id };
-}
-
 /** The settings that determine the initial members of a cluster. */
 export type FirstMember = Pick<
   MemberConfig,
   "name" | "initialCluster" | "initialClusterToken" | "initialAdvertisePeerUrls"
 >;
 
-type IdentityConfig = FirstMember & Pick<MemberConfig, "dataDir" | "initialClusterState" | "maxFeatureVersion">;
+type IdentityConfig = FirstMember & Pick<MemberConfig, "dataDir" | "maxFeatureVersion">;
 
 /**
  * Writes the identity of an initial member of a cluster that is restored from a snapshot.
@@ -186,10 +153,10 @@ export async function writeOriginalIdentity(
   origin: Uint8Array,
   featureVersion = supportedFeatureVersions.min,
 ): Promise<void> {
-  await writeIdentity(disk, dir, { ...createIdentity(member, origin), featureVersion });
+  await writeIdentity(disk, dir, { ...initialIdentityOf(member, origin), featureVersion });
 }
 
-function createIdentity(config: FirstMember, origin?: Uint8Array): StoredIdentity {
+function initialIdentityOf(config: FirstMember, origin?: Uint8Array): StoredIdentity {
   const initialPeers = config.initialCluster.map(({ name, peerUrls }) => {
     return { id: memberIdOf(peerUrls, config.initialClusterToken), name, peerUrls, isLearner: false };
   });

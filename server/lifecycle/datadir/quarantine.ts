@@ -99,11 +99,12 @@ export function withQuarantine(
   };
 }
 
+export const quarantineError = (disk: Disk, dir: string): StartError =>
+  new StartError(`the data directory is quarantined by ${quarantinePathOf(dir)}: ${readQuarantine(disk, dir).message}`);
+
 /** @throws StartError if the data directory is quarantined. */
 export function checkNotQuarantined(disk: Disk, dir: string): void {
-  if (!isQuarantined(disk, dir)) return;
-  const { message } = readQuarantine(disk, dir);
-  throw new StartError(`the data directory is quarantined by ${quarantinePathOf(dir)}: ${message}`);
+  if (isQuarantined(disk, dir)) throw quarantineError(disk, dir);
 }
 
 /** Call only after `--force-new-cluster` is durable: the new cluster has no other history to conflict with. */

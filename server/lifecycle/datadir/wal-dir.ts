@@ -22,7 +22,7 @@ export const defaultWalDir = (dir: string): string => join(dir, dataFiles.defaul
 
 type Directories = Pick<KnownDirectories, "ownId" | "isRegistered">;
 
-export const hasDefaultWal = (disk: Disk, dir: string): boolean =>
+const hasDefaultWal = (disk: Disk, dir: string): boolean =>
   disk.list(dir).includes(dataFiles.defaultWal.name) && disk.list(defaultWalDir(dir)).some(isSegmentName);
 
 /**
@@ -32,6 +32,7 @@ export const hasDefaultWal = (disk: Disk, dir: string): boolean =>
  * @throws See {@link checkWalDir}.
  */
 export async function claimWalDir(disk: Disk, dir: string, walDir: string, directories: Directories): Promise<void> {
+  disk.makeDir(walDir);
   if (!checkWalDir(disk, dir, walDir, directories)) {
     const mark: Mark = { format: 1, directoryId: directories.ownId.toString(16) };
     await writeCheckedJson(disk, walDir, join(walDir, markName), mark);
@@ -49,14 +50,17 @@ export async function claimWalDir(disk: Disk, dir: string, walDir: string, direc
 }
 
 /**
- * Returns whether the WAL directory has this member's marker. If not, the WAL is new.
+ * Returns whether the WAL directory has this member's marker. If not, the WAL is new. Writes nothing.
  *
+ * @param directories Undefined if the data directory has no ID.
  * @throws MissingDataError if the WAL is lost.
  * @throws StartError if the WAL may be elsewhere, or the directory has another one.
  */
-export function checkWalDir(disk: Disk, dir: string, walDir: string, directories: Directories): boolean {
-  disk.makeDir(walDir);
-  const names = disk.list(walDir);
+export function checkWalDir(disk: Disk, dir: string, walDir: string, directories: Directories | undefined): boolean {
+  if (directories === undefined && hasDefaultWal(disk, dir))
+    throw new MissingDataError(`${dataFiles.directories.name} is missing from ${dir}`);
+  const exists = walDir !== defaultWalDir(dir) || disk.list(dir).includes(dataFiles.defaultWal.name);
+  const names = exists ? disk.list(walDir) : [];
   if (names.some((name) => name.endsWith(".wal"))) {
     throw new StartError(`${walDir} contains the WAL of an etcd member; choose another --wal-dir`);
   }
@@ -67,10 +71,11 @@ export function checkWalDir(disk: Disk, dir: string, walDir: string, directories
         "and restart, or start without --wal-dir.",
     );
   }
-  const owner = names.includes(markName) ? ownerOf(disk, join(walDir, markName)) : undefined;
-  const isOwn = owner === directories.ownId;
+  const owner =
+    directories !== undefined && names.includes(markName) ? ownerOf(disk, join(walDir, markName)) : undefined;
+  const isOwn = owner !== undefined && owner === directories?.ownId;
   const isInDataDir = walDir === defaultWalDir(dir) && !disk.list(dir).includes(separateName);
-  if (!hasWal && directories.isRegistered) {
+  if (!hasWal && directories?.isRegistered) {
     const reason = `the WAL in ${walDir} is missing, including entries that this member acknowledged`;
     if (isOwn || isInDataDir) throw new MissingDataError(reason);
     throw new StartError(

@@ -164,7 +164,7 @@ test("a flipped bit in the identity file is reported, and the file is not modifi
   const folder = join(dataDir, "member");
   const path = join(folder, "identity.json");
   const whole = readFileSync(path);
-  const load = () => loadIdentity(systemDisk, folder, { dataDir } as never, async () => undefined);
+  const load = async () => loadIdentity(systemDisk, folder, { dataDir } as never);
   assert.equal((await load()).memberId, member.memberId);
   // The stride is coprime to 8, so it covers every bit position.
   for (let bit = 0; bit < whole.length * 8; bit += iterations(5, 1)) {

@@ -9,9 +9,9 @@ export const membershipMutants: readonly Mutant[] = [
   {
     name: "join/founder-bootstraps-again",
     description: "A wiped founder ignores its rejoin file.",
-    file: joiner,
-    line: "if (config.join === undefined && record === undefined)",
-    broken: "if (config.join === undefined)",
+    file: "server/lifecycle/start-plan.ts",
+    line: "if (!flags.hasJoin && !knowsCluster)",
+    broken: "if (!flags.hasJoin)",
   },
   {
     name: "join/silence-taken-for-new-cluster",

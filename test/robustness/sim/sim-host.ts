@@ -7,13 +7,11 @@ import { supportedFeatureVersions } from "../../../server/core/state/feature-ver
 import { isSegmentName } from "../../../server/core/wal/segment.ts";
 import type { Logger } from "../../../server/lib/logger.ts";
 import type { Random } from "../../../server/lib/random.ts";
-import { type JoinOptions, joinIfNeeded } from "../../../server/lifecycle/bootstrap/join.ts";
 import { type RejoinFile, type RejoinRecord, readRejoinFile } from "../../../server/lifecycle/bootstrap/rejoin-file.ts";
-import { repairIfNeeded } from "../../../server/lifecycle/bootstrap/repair.ts";
-import { type Identity, loadIdentity, MissingDataError } from "../../../server/lifecycle/datadir/identity.ts";
+import type { Identity } from "../../../server/lifecycle/datadir/identity.ts";
 import { isQuarantined, quarantinePathOf } from "../../../server/lifecycle/datadir/quarantine.ts";
-import { resumeSetAside } from "../../../server/lifecycle/datadir/set-aside.ts";
 import { defaultWalDir } from "../../../server/lifecycle/datadir/wal-dir.ts";
+import { type CarryOutOptions, carryOutStart, type StartNetwork } from "../../../server/lifecycle/start.ts";
 import { FeatureVersionMonitor } from "../../../server/member/feature-version-monitor.ts";
 import { Membership, type MembershipOptions } from "../../../server/member/membership.ts";
 import { MemoryDisk } from "../../../server/testing/memory-disk.ts";
@@ -187,11 +185,19 @@ export class SimHost {
 
   async #loadIdentity(process: SimProcess): Promise<Identity> {
     const disk = this.#dataDisk;
-    const options: JoinOptions = {
-      config: this.config,
+    const flags = { forceNewCluster: false, listenClientUrls: [], listenClientHttpUrls: [], listenPeerUrls: [] };
+    const options: CarryOutOptions = {
+      config: { ...this.config, ...flags },
       disk,
       dir: memberDir,
       rejoinFile: this.#openRejoinFile(),
+      hasStore: () => (this.#isStoreMissing ? false : undefined),
+      randomId: () => this.#randomId(),
+      clock: process.clock,
+      logger: this.#logger(),
+      signal: new AbortController().signal,
+    };
+    const network: StartNetwork = {
       send: async (url, request) => {
         const sent = request.kind === "repair" && this.isDiskSmall ? { ...request, freeBytes: 1000 } : request;
         const response = await this.#send(process, url, sent);
@@ -199,28 +205,19 @@ export class SimHost {
         if (response.kind === "granted") this.#onGranted();
         return response;
       },
-      fetchMembers: async () => undefined,
+      fetchCluster: async () => undefined,
       listen: async (respond) => {
         this.#responder = { process, respond: async (request) => respond(request) };
         return async () => {
           this.#responder = undefined;
         };
       },
+      listenForFormerPeers: async () => false,
       onWait: async () => undefined,
-      randomId: () => this.#randomId(),
-      clock: process.clock,
-      logger: this.#logger(),
-      signal: new AbortController().signal,
-    };
-    const checkStoreExists = (): void => {
-      if (this.#isStoreMissing) throw new MissingDataError("the store is missing");
     };
     disk.makeDir(memberDir);
     await disk.syncDir("/");
-    await resumeSetAside(options);
-    await repairIfNeeded({ ...options, checkStoreExists });
-    const fetchCluster = async (): Promise<undefined> => undefined;
-    return loadIdentity(disk, memberDir, this.config, fetchCluster, () => joinIfNeeded(options));
+    return (await carryOutStart(options, async () => network)).identity;
   }
 
   #install(process: SimProcess, identity: Identity): void {
