@@ -11,6 +11,7 @@ import { repairMutants } from "./repair.ts";
 import { replicaMutants } from "./replica.ts";
 import { bootstrapMutants, forceMutants, restoreMutants } from "./restore.ts";
 import { servicesMutants } from "./services.ts";
+import { startMutants } from "./start.ts";
 import { stateMutants } from "./state.ts";
 import { storageMutants } from "./storage.ts";
 import { walMutants } from "./wal.ts";
@@ -37,6 +38,7 @@ export const allMutants: readonly Mutant[] = [
   ...bootstrapMutants,
   ...forceMutants,
   ...servicesMutants,
+  ...startMutants,
   ...stateMutants,
   ...storageMutants,
   ...watchMutants,

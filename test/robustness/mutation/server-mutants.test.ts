@@ -6,6 +6,7 @@ import { test } from "node:test";
 import { isLongRun } from "../../support/iterations.ts";
 import { mutateEach } from "./mutate.ts";
 import { moveMutants, pkiMutants, renewalMutants } from "./pki.ts";
+import { startMutants } from "./start.ts";
 
 /** The sweep waits 45 seconds for a starved client, so only a long run uses it. */
 const sweepKillers = [
@@ -87,6 +88,7 @@ const killers: readonly (readonly [mutant: string, file: string, test: string])[
   ["restore/forced-unverified", "server/backup/force-fence", "a store with a bad row"],
   ["restore/forced-without-data", "server/backup/force-fence", "data that does not list the member"],
   ["restore/forced-changes-lineage", "server/backup/force-fence", "the lineage continues"],
+  ...startMutants.map(({ name, killedBy: [file, title] }) => [name, `server/lifecycle/${file}`, title] as const),
   ...renewalMutants.map(({ name }) => [name, "server/pki/applications", "a member renews only a current"] as const),
   // Each of these runs a cluster.
   ...(isLongRun ? ["discovery/consul-index-misses-deletion"] : []).map(

@@ -15,6 +15,7 @@ import { resolveConfig } from "../../../tools/cli/serve/resolve-config.ts";
 import { freeUrls, type MemberUrls, memberFlags } from "../../support/members.ts";
 import { waitFor } from "../../support/wait.ts";
 import { runInProcess } from "../../tools/cli/run-program.ts";
+import { findUnlisted } from "../lifecycle/unlisted-files.ts";
 
 export const kinds = ["init", "join", "static"] as const;
 export type Kind = (typeof kinds)[number];
@@ -214,6 +215,8 @@ export class Machines implements AsyncDisposable {
 
   async [Symbol.asyncDispose](): Promise<void> {
     await Promise.all(this.#all.map((machine) => machine.stop()));
+    const unlisted = this.#all.flatMap((machine) => findUnlisted(machine));
     rmSync(this.#dir, { recursive: true, force: true });
+    assert.deepEqual(unlisted, []);
   }
 }
