@@ -145,9 +145,9 @@ export const messagesZh = {
   "quorum.moved":
     "成员的地址已变更，而集群没有法定人数来注册新地址。确认其中没有成员的副本后，请用 --moved-members={moves} 重启每个成员，并在 quorate member list 显示新 URL 后移除该参数。数据不会丢失。",
   "member.replace":
-    "仅当 {member} 或其数据已永久丢失时：运行此命令，移走旧数据（如有），然后使用该命令输出的变量启动该成员。",
+    "仅当 {member} 或其数据已永久丢失时：运行此命令，移走其 --data-dir 和 --wal-dir 中的文件（如有），然后使用该命令输出的变量启动该成员。",
   "member.rejoin":
-    "如果 {member} 只是丢失了数据，用原来的命令启动即可重新加入。仅当这样做失败或其主机已永久丢失时：运行此命令，移走旧数据（如有），然后使用该命令输出的 --join、--token 参数启动一个成员。",
+    "仅当 {member} 或其数据已永久丢失时：运行此命令，移走其 --data-dir 和 --wal-dir 中的文件（如有），然后使用该命令输出的 --join、--token 参数启动该成员，不要带 init。",
   "member.hidden":
     "{member} 正在运行并已连接其他成员，但从本机无法使用其客户端 URL {endpoint}：{reason}。请更正其 --advertise-client-urls 或 --listen-client-urls 并重启，或放通防火墙。",
   "member.unresponsive":
@@ -217,9 +217,9 @@ export const messagesZh = {
     "{member} 的磁盘文件共 {sizeBytes}，其中 {freeBytes} 是空闲的。此命令会归还这些空间；执行期间该成员不提供服务。",
   "space.good": "存储空间充足：使用最多的成员占其配额的 {percent}%。",
   "store.corrupt":
-    "{member} 的数据已损坏（CORRUPT 警报），无法写入。请运行此命令，移走其数据，然后使用该命令输出的变量启动该成员。",
+    "{member} 的数据已损坏（CORRUPT 警报），无法写入。请运行此命令，移走其 --data-dir 和 --wal-dir 中的文件，然后使用该命令输出的变量启动该成员。",
   "store.corruptRejoin":
-    "{member} 的数据已损坏（CORRUPT 警报），无法写入。请运行此命令，移走其数据，然后使用该命令输出的 --join、--token 参数启动该成员。",
+    "{member} 的数据已损坏（CORRUPT 警报），无法写入。请运行此命令，移走其 --data-dir 和 --wal-dir 中的文件，然后使用该命令输出的 --join、--token 参数启动该成员，不要带 init。",
   "store.repaired":
     "{member} 的数据曾损坏或丢失，集群已于 {time} 开始修复。请检查该机器的磁盘和内存；其日志记录了原因。",
   "store.corruptRemoved": "已移除成员 {member} 的 CORRUPT 警报仍在阻止写入。请解除该警报。",

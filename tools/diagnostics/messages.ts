@@ -161,9 +161,9 @@ export const texts = {
   "quorum.moved":
     "Members have new addresses, and the cluster has no quorum to register them. Unless one of them is a copy of a member, restart every member with --moved-members={moves} and remove that flag once quorate member list shows the new URLs. No data is lost.",
   "member.replace":
-    "Only if {member} or its data is lost permanently: run this command, move any old data aside, and start the member with the variables that the command prints.",
+    "Only if {member} or its data is lost permanently: run this command, move any files in its --data-dir and --wal-dir aside, and start the member with the variables that the command prints.",
   "member.rejoin":
-    "If {member} has only lost its data, start it with its usual command, and it rejoins. Only if that fails or its host is lost permanently: run this command, move any old data aside, and start a member with the --join and --token flags that the command prints.",
+    "Only if {member} or its data is lost permanently: run this command, move any files in its --data-dir and --wal-dir aside, and start the member with the --join and --token flags that the command prints, and without init.",
   "member.hidden":
     "{member} is running and connected to its peers, but its client URL {endpoint} fails from this host: {reason}. Correct its --advertise-client-urls or --listen-client-urls and restart it, or open the firewall.",
   "member.unresponsive":
@@ -245,9 +245,9 @@ export const texts = {
     "Defragmenting {member} would reclaim {freeBytes} of {sizeBytes}. On etcd, the member does not serve requests during defragmentation.",
   "space.good": "The largest store uses {percent}% of its quota.",
   "store.corrupt":
-    "The data of {member} is corrupt (alarm CORRUPT), so writes are rejected. Run this command, move its data aside, and start the member with the variables that the command prints.",
+    "The data of {member} is corrupt (alarm CORRUPT), so writes are rejected. Run this command, move the files in its --data-dir and --wal-dir aside, and start the member with the variables that the command prints.",
   "store.corruptRejoin":
-    "The data of {member} is corrupt (alarm CORRUPT), so writes are rejected. Run this command, move its data aside, and start the member with the --join and --token flags that the command prints.",
+    "The data of {member} is corrupt (alarm CORRUPT), so writes are rejected. Run this command, move the files in its --data-dir and --wal-dir aside, and start the member with the --join and --token flags that the command prints, and without init.",
   "store.repaired":
     "The data of {member} was corrupt or lost, and the cluster began to repair it at {time}. Check that machine's disk and memory; its log names the cause.",
   "store.corruptRemoved": "The CORRUPT alarm of the removed member {member} still blocks writes. Disarm it.",

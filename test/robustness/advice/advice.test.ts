@@ -61,6 +61,17 @@ const oneDamaged = (name: DamageName, source: Source, hasForceFile = false): Cas
   },
 });
 
+/** The first remedy must work, whatever flags and files the member has. */
+const lostData = (name: DamageName): Case => ({
+  title: `one stopped member has ${name}; the first remedy of doctor`,
+  async run(operator) {
+    const [victim] = await chooseVictims(operator.cluster);
+    await damage(operator.cluster, victim, name);
+    await operator.replaceLostData(victim);
+    await operator.verify(true);
+  },
+});
+
 const twoDamaged = (first: DamageName, second: DamageName, source: Source): Case => ({
   title: `one member has ${first}, another ${second}; ${source}`,
   async run(operator) {
@@ -154,6 +165,7 @@ function allCases({ size }: Shape): Case[] {
       ]),
     ]),
     ...damageNames.map((name) => oneDamaged(name, "log", true)),
+    ...damageNames.map(lostData),
     ...Object.keys(moments).flatMap((moment) => [forced(moment, "flag"), forced(moment, "file")]),
   ];
 }
@@ -188,10 +200,12 @@ if (isLongRun) {
 } else {
   check({ kind: "init", size: 3, hasWalDir: true }, [
     oneDamaged("a deleted WAL directory", "log"),
+    lostData("a wiped data directory"),
     forced("rejoined, before its first entry", "flag"),
   ]);
   check({ kind: "static", size: 3, hasWalDir: false }, [
     twoDamaged("a bad page", "a bad page", "doctor"),
+    lostData("a wiped data directory"),
     forced("with a bad page", "file"),
   ]);
 }

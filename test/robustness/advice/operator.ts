@@ -96,6 +96,22 @@ export class Operator {
     }
   }
 
+  /** Follows only what doctor says about lost data, for a member that has not been started since the loss. */
+  async replaceLostData(machine: Machine): Promise<void> {
+    let advice: Advice | undefined;
+    const isFound = async (): Promise<boolean> => {
+      advice = (await this.readDoctor()).find(({ code }) => code === "member.rejoin");
+      return advice !== undefined;
+    };
+    await waitFor("doctor advises on the member", isFound, timeoutMs, 250);
+    const situation = { ...(await this.#situationOf(machine)), hasFailed: true };
+    const remedy = remediesIn(advice!.text, situation).find(({ applies }) => applies);
+    assert(remedy !== undefined, `no remedy for lost data: ${advice!.text}`);
+    this.steps.push(`${advice!.code} (${machine.name}): ${remedy.action}`);
+    await this.#perform({ ...advice!, ...remedy });
+    assert(await this.#settle(true), `the advice failed: ${remedy.sentence} ${machine.lastAdvice}`);
+  }
+
   get #isForced(): boolean {
     return this.cluster.machines.some(({ isRunning, output }) => isRunning && output.includes("forced a new single"));
   }
@@ -199,7 +215,7 @@ export class Operator {
       case "run the command":
         return this.cluster.must(command!);
       case "run the command and replace":
-        return this.#rejoin(machine, `${sentence} without \`init\``, await this.cluster.must(command!));
+        return this.#rejoin(machine, sentence, await this.cluster.must(command!));
       case "replace":
         return this.replace(machine, sentence);
       case "finish the move":
@@ -245,7 +261,7 @@ export class Operator {
     if (/\bmove\b/i.test(text)) machine.moveDataAside();
     else machine.deleteData();
     const isKept = (word: string): boolean =>
-      word.startsWith("--initial-cluster") || (word === "init" && !/without `init`/.test(text));
+      word.startsWith("--initial-cluster") || (word === "init" && !/without `?init/.test(text));
     machine.role = [...machine.role.filter(isKept), ...joinFlagsOf(tokenOutput)];
     Object.assign(machine, { isLost: false, hasLostEntries: false });
     machine.start();

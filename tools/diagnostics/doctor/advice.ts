@@ -62,6 +62,9 @@ export interface Replacement {
 /**
  * Returns the commands that remove a member and prepare its replacement, or `undefined` if the others cannot do that.
  *
+ * The files and flags of a member that is down are unknown, and with some of them its usual command fails after a wipe.
+ * The advice therefore names the inputs for which `planStart` always joins: empty directories and `--join`.
+ *
  * @param afterRemoval A command to run once the member is removed, without the program name.
  */
 export function replacementOf(
