@@ -35,6 +35,7 @@ import {
 import { beginHistory, publish } from "./lifecycle/bootstrap/publish.ts";
 import { recordDamage } from "./lifecycle/bootstrap/repair.ts";
 import { openRestoreFence, type RestoreFence } from "./lifecycle/bootstrap/restore-fence.ts";
+import { type MemberContext, randomId } from "./lifecycle/context.ts";
 import { countRun, forgetCrashes, hasCrashedRepeatedly } from "./lifecycle/datadir/crash-count.ts";
 import {
   dataDirMismatchError,
@@ -43,27 +44,17 @@ import {
   recoveryAdvice,
   StartError,
 } from "./lifecycle/datadir/identity.ts";
-import { type MemberAudit, openAudit } from "./member/audit.ts";
-import { startAutoMaintenance } from "./member/auto-maintenance.ts";
-import { certificatesOf, openTls } from "./member/certificates.ts";
-import { describeCertificatesInUse } from "./member/certificates-in-use.ts";
-import { createClientHttpHandler, guardMemberHttp } from "./member/client-http-handler.ts";
-import { type ConnectionLimits, connectionLimits } from "./member/connection-limits.ts";
-import { type MemberContext, randomId } from "./member/context.ts";
-import { type MemberCore, openMemberCore } from "./member/core.ts";
-import { DisposableStack } from "./member/disposable-stack.ts";
-import type { Env, MemberDirs } from "./member/env.ts";
-import { FeatureVersionMonitor } from "./member/feature-version-monitor.ts";
-import { checkClusterRecord, replaceClusterRecord, startScaleDown, writeClusterRecord } from "./member/kubernetes.ts";
-import { guardLocalBackups } from "./member/local-backups.ts";
-import type { Membership } from "./member/membership.ts";
-import { MemberMemory, minSharedConnections } from "./member/memory.ts";
-import { describeDisks, describeMember, describeMemory, describeMoves } from "./member/metrics.ts";
-import { rejoinIfMoved } from "./member/new-address.ts";
-import { describeOutdatedContexts } from "./member/outdated-contexts.ts";
-import { RepairStatus } from "./member/repair-status.ts";
-import { startWithRepairs } from "./member/restart.ts";
-import { RevocationGuard } from "./member/revocation-guard.ts";
+import { DisposableStack } from "./lifecycle/disposable-stack.ts";
+import type { Env, MemberDirs } from "./lifecycle/env.ts";
+import {
+  checkClusterRecord,
+  replaceClusterRecord,
+  startScaleDown,
+  writeClusterRecord,
+} from "./lifecycle/kubernetes.ts";
+import type { Membership } from "./lifecycle/membership.ts";
+import { rejoinIfMoved } from "./lifecycle/new-address.ts";
+import { startWithRepairs } from "./lifecycle/restart.ts";
 import {
   adoptPeerUrls,
   checkDerivedPeerUrls,
@@ -71,8 +62,22 @@ import {
   checkOwnMove,
   openMembership,
   peerUrlChecker,
-} from "./member/system-membership.ts";
-import { type MemberCredentials, type PeerTls, startOverNetwork } from "./member/system-start.ts";
+} from "./lifecycle/system-membership.ts";
+import { type MemberCredentials, type PeerTls, startOverNetwork } from "./lifecycle/system-start.ts";
+import { type MemberAudit, openAudit } from "./member/audit.ts";
+import { startAutoMaintenance } from "./member/auto-maintenance.ts";
+import { certificatesOf, openTls } from "./member/certificates.ts";
+import { describeCertificatesInUse } from "./member/certificates-in-use.ts";
+import { createClientHttpHandler, guardMemberHttp } from "./member/client-http-handler.ts";
+import { type ConnectionLimits, connectionLimits } from "./member/connection-limits.ts";
+import { type MemberCore, openMemberCore } from "./member/core.ts";
+import { FeatureVersionMonitor } from "./member/feature-version-monitor.ts";
+import { guardLocalBackups } from "./member/local-backups.ts";
+import { MemberMemory, minSharedConnections } from "./member/memory.ts";
+import { describeDisks, describeMember, describeMemory, describeMoves } from "./member/metrics.ts";
+import { describeOutdatedContexts } from "./member/outdated-contexts.ts";
+import { RepairStatus } from "./member/repair-status.ts";
+import { RevocationGuard } from "./member/revocation-guard.ts";
 import { PeerListener } from "./peers/peer-listener.ts";
 import { peerClientTls } from "./peers/peer-tls.ts";
 import { PeerTransport } from "./peers/peer-transport.ts";
@@ -180,7 +185,7 @@ export function startMember(config: MemberConfig, options: StartOptions): Promis
 
 async function startOrRestore(config: MemberConfig, options: StartOptions): Promise<RunningMember> {
   // Imported lazily, because other environments do not need LMDB.
-  const { systemEnv } = await import("./member/system-env.ts");
+  const { systemEnv } = await import("./lifecycle/system-env.ts");
   if (config.initialSnapshot !== undefined)
     await discardUnfinishedRestore(config.dataDir, systemEnv.clock, options.logger);
   try {

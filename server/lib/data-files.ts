@@ -87,7 +87,7 @@ export const dataFiles = {
   restoreFence: row("member", "restore.json", "lifecycle/bootstrap/restore-fence.ts", "moves", "writes"),
 
   /** A start with managed certificates creates it, and so does a restore that keeps the CAs. */
-  requiresTls: row("member", "requires-tls", "member/managed-pki.ts", "keeps", "writes"),
+  requiresTls: row("member", "requires-tls", "lifecycle/managed-pki.ts", "keeps", "writes"),
   /** The self-signed certificates of `--auto-tls` and `--peer-auto-tls`. */
   clientCertificate: row("member", "client-certificate", "member/certificates.ts", "keeps", "rejects"),
   peerCertificate: row("member", "peer-certificate", "member/certificates.ts", "keeps", "rejects"),

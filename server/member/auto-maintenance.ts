@@ -4,7 +4,7 @@ import { type AutoCompaction, AutoCompactor, type CompactorState } from "../core
 import { AutoDefragmenter } from "../core/replica/maintenance/auto-defragmenter.ts";
 import { readCheckedJson, writeCheckedJson } from "../lib/checked-json.ts";
 import { dataFiles } from "../lib/data-files.ts";
-import type { MemberContext } from "./context.ts";
+import type { MemberContext } from "../lifecycle/context.ts";
 import type { MemberMemory } from "./memory.ts";
 import { type ScheduledBackupsOptions, startScheduledBackups } from "./scheduled-backups.ts";
 

@@ -5,13 +5,13 @@ import { join } from "node:path";
 import type { AutoTls } from "../config.ts";
 import type { Clock } from "../lib/clock.ts";
 import { dataFiles } from "../lib/data-files.ts";
+import type { MemberContext } from "../lifecycle/context.ts";
 import { StartError } from "../lifecycle/datadir/identity.ts";
 import { tcpTargetsOf } from "../transport/listen-url.ts";
 import { loadOrCreateSelfSigned } from "../transport/tls/self-signed.ts";
 import { type TlsConfig, TlsContext } from "../transport/tls/tls-context.ts";
 import { loadKeyPair } from "../transport/tls/tls-files.ts";
 import { describeCertificates } from "./certificate-metrics.ts";
-import type { MemberContext } from "./context.ts";
 
 /** @throws StartError if the self-signed certificate cannot be created or read. */
 export async function certificatesOf(

@@ -30,6 +30,7 @@ import {
   waitForRegistration,
 } from "../lifecycle/bootstrap/register-data-dir.ts";
 import { isDamage, recordDamage } from "../lifecycle/bootstrap/repair.ts";
+import type { ClusterCore } from "../lifecycle/context.ts";
 import type { Identity } from "../lifecycle/datadir/identity.ts";
 import {
   checkNotQuarantined,
@@ -39,7 +40,6 @@ import {
 } from "../lifecycle/datadir/quarantine.ts";
 import { claimWalDir, defaultWalDir } from "../lifecycle/datadir/wal-dir.ts";
 import type { PeerVerifier } from "../peers/peer-verifier.ts";
-import type { ClusterCore } from "./context.ts";
 import type { MemberMemory } from "./memory.ts";
 import { WatchDriver } from "./watch-driver.ts";
 

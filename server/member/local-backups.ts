@@ -5,7 +5,7 @@ import { LocalSpace } from "../backup/local-space.ts";
 import { openBackupLocation } from "../backup/location.ts";
 import { bytesForRejoin } from "../core/replica/membership/repair-handler.ts";
 import { dataFiles } from "../lib/data-files.ts";
-import type { MemberContext } from "./context.ts";
+import type { MemberContext } from "../lifecycle/context.ts";
 
 /** For what the member writes before a backup has been deleted. A small volume gets an eighth of its size. */
 const maxMarginBytes = 256 * 2 ** 20;

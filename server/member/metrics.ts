@@ -10,11 +10,11 @@ import type { Gauge, MetricLabels } from "../lib/metrics/metrics.ts";
 import type { PrometheusMetrics } from "../lib/metrics/prometheus-metrics.ts";
 import { descriptorsInUse, maxDescriptors } from "../lib/system/system-descriptors.ts";
 import { currentFormat, type Identity } from "../lifecycle/datadir/identity.ts";
+import type { MemberDirs } from "../lifecycle/env.ts";
 import { movedPeerUrls } from "../peers/moved-peers.ts";
 import type { Caller } from "../peers/peer-listener.ts";
 import { clusterVersionOf } from "../services/grpc/downgrade.ts";
 import { gitSha, productVersion } from "../version.ts";
-import type { MemberDirs } from "./env.ts";
 import type { MemberMemory } from "./memory.ts";
 
 /** Exports the memory budget and the use of each pool. */

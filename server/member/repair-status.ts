@@ -4,6 +4,8 @@
 import { repairWaitText } from "../lib/repair-wait-text.ts";
 import { systemClock } from "../lib/system/system-clock.ts";
 import { localRejoinFile, readRejoinFile } from "../lifecycle/bootstrap/rejoin-file.ts";
+import type { MemberContext } from "../lifecycle/context.ts";
+import { DisposableStack } from "../lifecycle/disposable-stack.ts";
 import { requireListedHost } from "../services/http/http-access.ts";
 import { ConnectionMux } from "../transport/connection-mux.ts";
 import { GrpcServer } from "../transport/grpc-server.ts";
@@ -11,8 +13,6 @@ import { discardBody, type HttpHandler, plainText } from "../transport/http/http
 import { TlsContext } from "../transport/tls/tls-context.ts";
 import { certificatesOf } from "./certificates.ts";
 import { guardMemberHttp } from "./client-http-handler.ts";
-import type { MemberContext } from "./context.ts";
-import { DisposableStack } from "./disposable-stack.ts";
 
 /** For each kind of port. Clients that keep reconnecting must leave file descriptors for the repair. */
 const maxConnections = 128;

@@ -7,9 +7,9 @@ import type { BackupConfig } from "../config.ts";
 import { systemUser } from "../core/state/auth/auth-command.ts";
 import { requiredFeatureVersions } from "../core/state/feature-version.ts";
 import type { StateMachine } from "../core/state/state-machine.ts";
-import type { MemberContext } from "./context.ts";
+import type { MemberContext } from "../lifecycle/context.ts";
+import type { MemberDirs } from "../lifecycle/env.ts";
 import type { MemberCore } from "./core.ts";
-import type { MemberDirs } from "./env.ts";
 
 export interface ScheduledBackupsOptions {
   readonly core: Pick<MemberCore, "replica" | "backend" | "reforcedHistoryId">;

@@ -4,7 +4,7 @@ import { join, sep } from "node:path";
 import { createMemoryImage, type MemoryImage, MemoryStore } from "../core/storage/memory-store.ts";
 import { tableNames } from "../core/storage/tables.ts";
 import { createRandom } from "../lib/random.ts";
-import type { Env, MemberDirs } from "../member/env.ts";
+import type { Env, MemberDirs } from "../lifecycle/env.ts";
 import { MemoryDisk } from "./memory-disk.ts";
 import type { TestClock } from "./test-clock.ts";
 

@@ -7,7 +7,7 @@ import { isCorruption } from "../../../server/core/replica/maintenance/corruptio
 import { scrub } from "../../../server/core/state/scrub.ts";
 import { StateMachine } from "../../../server/core/state/state-machine.ts";
 import { createRandom } from "../../../server/lib/random.ts";
-import { systemEnv } from "../../../server/member/system-env.ts";
+import { systemEnv } from "../../../server/lifecycle/system-env.ts";
 import { finish } from "../../server/core/state/finish.ts";
 import { iterations } from "../../support/iterations.ts";
 import { randomSeed } from "../../support/seed.ts";

@@ -23,7 +23,7 @@ export const membershipMutants: readonly Mutant[] = [
   {
     name: "join/founder-unprotected",
     description: "The founder adds a member before its rejoin file is durable.",
-    file: "server/member/membership.ts",
+    file: "server/lifecycle/membership.ts",
     line: "if (isFounder && rejoinFile !== undefined)",
     broken: "if (false)",
   },
@@ -90,7 +90,7 @@ export const copyMutants: readonly Mutant[] = [
   {
     name: "copies/answers-for-its-original",
     description: "A member that the leader still reaches at its old address is taken for a copy of itself.",
-    file: "server/member/new-address.ts",
+    file: "server/lifecycle/new-address.ts",
     line: "const unmark = core.replica.health.markLeaving();",
     broken: "const unmark = () => {};",
   },

@@ -44,7 +44,7 @@ export const moveMutants: readonly Mutant[] = [
   {
     name: "pki/moved-without-permission",
     description: "A member at a new address sets its data aside although no leader has allowed its replacement.",
-    file: "server/member/new-address.ts",
+    file: "server/lifecycle/new-address.ts",
     line: 'if (response.kind === "granted")',
     broken: "if (true)",
   },

@@ -113,7 +113,7 @@ export const repairMutants: readonly Mutant[] = [
   {
     name: "repair/deleted-before-promotion",
     description: "The old data is deleted while its replacement is still a learner.",
-    file: "server/member/membership.ts",
+    file: "server/lifecycle/membership.ts",
     line: "if (this.#isPromoted || machine.members.get(memberId)?.isLearner !== false) return;",
     broken: "if (this.#isPromoted) return;",
   },

@@ -67,9 +67,9 @@ const killers: readonly (readonly [mutant: string, file: string, test: string])[
   ["repair/disarmed-by-scrub-alone", "server/core/replica/corrupt-alarm", "2 voters: .* last one has another value"],
   ["repair/disarmed-by-old-hashes", "server/core/replica/corrupt-alarm", "2 voters: .* last one has another value"],
   ["repair/two-at-once", "server/core/replica/repair-handler", "a repair is granted to one"],
-  ["repair/learner-replaces-voter-data", "server/member/repair", "a power loss at any step"],
-  ["repair/unmounted-wal-repaired", "server/member/lost-data", "a member stops while its WAL"],
-  ["repair/move-not-resumed", "server/member/repair", "a power loss at any step"],
+  ["repair/learner-replaces-voter-data", "server/lifecycle/repair", "a power loss at any step"],
+  ["repair/unmounted-wal-repaired", "server/lifecycle/lost-data", "a member stops while its WAL"],
+  ["repair/move-not-resumed", "server/lifecycle/repair", "a power loss at any step"],
   ["storage/commit-failure-ignored", "server/core/storage/generations", "a store rejects writes after a failure"],
   ["storage/copy-truncates-values", "server/core/storage/generations", "defragmentation copies every row"],
   ["namespaces/open-range-escapes", "sdk/admin/raw-namespace", "raw calls stay inside the namespace"],
@@ -94,8 +94,8 @@ const killers: readonly (readonly [mutant: string, file: string, test: string])[
   ...(isLongRun ? ["discovery/consul-index-misses-deletion"] : []).map(
     (name) => [name, "tools/discovery/consul-kv", "deleting any number of keys"] as const,
   ),
-  ["copies/declaration-ignored", "server/member/copies", "a copy does not disarm"],
-  ["copies/answers-for-its-original", "server/member/copies", "a member that answers the leader"],
+  ["copies/declaration-ignored", "server/lifecycle/copies", "a copy does not disarm"],
+  ["copies/answers-for-its-original", "server/lifecycle/copies", "a member that answers the leader"],
   ...moveMutants.map(({ name }) => [name, "server/pki/new-address", "a member keeps its data"] as const),
   ...(isLongRun ? pkiMutants : []).map(
     ({ name }) => [name, "server/pki/enrollment", "a cluster created with init"] as const,

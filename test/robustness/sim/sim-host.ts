@@ -11,9 +11,9 @@ import { type RejoinFile, type RejoinRecord, readRejoinFile } from "../../../ser
 import type { Identity } from "../../../server/lifecycle/datadir/identity.ts";
 import { isQuarantined, quarantinePathOf } from "../../../server/lifecycle/datadir/quarantine.ts";
 import { defaultWalDir } from "../../../server/lifecycle/datadir/wal-dir.ts";
+import { Membership, type MembershipOptions } from "../../../server/lifecycle/membership.ts";
 import { type CarryOutOptions, carryOutStart, type StartNetwork } from "../../../server/lifecycle/start.ts";
 import { FeatureVersionMonitor } from "../../../server/member/feature-version-monitor.ts";
-import { Membership, type MembershipOptions } from "../../../server/member/membership.ts";
 import { MemoryDisk } from "../../../server/testing/memory-disk.ts";
 import type { JoinStep } from "./probes.ts";
 import { type Extension, memberDir, type SimMember, type SimMemberOptions } from "./sim-member.ts";

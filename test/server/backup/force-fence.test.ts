@@ -10,7 +10,7 @@ import { currentGeneration } from "../../../server/core/storage/generations.ts";
 import { LmdbStore } from "../../../server/core/storage/lmdb-store.ts";
 import { readCheckedJson, writeCheckedJson } from "../../../server/lib/checked-json.ts";
 import { noMetrics } from "../../../server/lib/metrics/metrics.ts";
-import { systemEnv } from "../../../server/member/system-env.ts";
+import { systemEnv } from "../../../server/lifecycle/system-env.ts";
 import { startMemberOn } from "../../../server/server.ts";
 import { resolveConfig } from "../../../tools/cli/serve/resolve-config.ts";
 import { SkippingClock } from "../../support/local-cluster.ts";

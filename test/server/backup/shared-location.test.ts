@@ -6,7 +6,7 @@ import { type TestContext, test } from "node:test";
 import { connect } from "../../../sdk/index.ts";
 import { DirectoryStore } from "../../../server/backup/directory-store.ts";
 import { maxCheckIntervalMs } from "../../../server/backup/scheduler.ts";
-import { systemEnv } from "../../../server/member/system-env.ts";
+import { systemEnv } from "../../../server/lifecycle/system-env.ts";
 import { startMemberOn } from "../../../server/server.ts";
 import { resolveConfig } from "../../../tools/cli/serve/resolve-config.ts";
 import { quorate } from "../../robustness/disaster/local-site.ts";

@@ -39,7 +39,7 @@ const testedElsewhere: { readonly [metric: string]: string } = {
   quorate_external_compactor_active: "server/core/replica/auto-compactor.test.ts",
   quorate_early_compactions_total: "server/core/replica/storage-maintenance.test.ts",
   quorate_lease_disconnect_revokes_total: "recipes/session/lease-binding.test.ts",
-  quorate_member_repair_timestamp_seconds: "server/member/repair.test.ts",
+  quorate_member_repair_timestamp_seconds: "server/lifecycle/repair.test.ts",
   quorate_member_moved: "tools/cli/serve/addresses.test.ts",
   quorate_audit_events_total: "server/services/audit.test.ts",
   quorate_audit_events_dropped_total: "server/services/audit.test.ts",

@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { assert as assertInvariant, InvariantError } from "../../../server/lib/assert.ts";
 import { silentLogger } from "../../../server/lib/logger.ts";
-import { systemEnv } from "../../../server/member/system-env.ts";
+import { systemEnv } from "../../../server/lifecycle/system-env.ts";
 import { type OpenMember, startMemberOn } from "../../../server/server.ts";
 import { memberConfigOf } from "../../../server/testing/member-config.ts";
 import { WireClient } from "../../compat/conformance/wire-client.ts";

@@ -5,7 +5,7 @@ import { HistoryDefinition } from "../../../proto/gen/quoratepb/history.ts";
 import { type Client, connect } from "../../../sdk/index.ts";
 import { systemUser } from "../../../server/core/state/auth/auth-command.ts";
 import { silentLogger } from "../../../server/lib/logger.ts";
-import { systemEnv } from "../../../server/member/system-env.ts";
+import { systemEnv } from "../../../server/lifecycle/system-env.ts";
 import { type OpenMember, startMemberOn } from "../../../server/server.ts";
 import { resolveConfig } from "../../../tools/cli/serve/resolve-config.ts";
 import { readAttributions } from "../../../tools/diagnostics/attribution.ts";

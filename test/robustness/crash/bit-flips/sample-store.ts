@@ -8,7 +8,7 @@ import { LmdbStore } from "../../../../server/core/storage/lmdb-store.ts";
 import { silentLogger } from "../../../../server/lib/logger.ts";
 import { noMetrics } from "../../../../server/lib/metrics/metrics.ts";
 import { systemClock } from "../../../../server/lib/system/system-clock.ts";
-import { systemEnv } from "../../../../server/member/system-env.ts";
+import { systemEnv } from "../../../../server/lifecycle/system-env.ts";
 import { finish, readAll } from "../../../server/core/state/finish.ts";
 
 const keyCount = 600;

@@ -276,7 +276,7 @@ export const phases: readonly (readonly Row[])[] = [
 /** These RPCs have no harmless request, so they are tested separately. */
 export const rowsTestedElsewhere: readonly RpcPath[] = [
   `${auth}AuthDisable`,
-  // In test/server/member/join.test.ts.
+  // In test/server/lifecycle/join.test.ts.
   "/quoratepb.Membership/Resize",
   // In test/server/services/quotas.test.ts.
   "/quoratepb.Quota/QuotaSet",

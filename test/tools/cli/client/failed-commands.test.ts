@@ -7,7 +7,7 @@ import { join } from "node:path";
 import { after, test } from "node:test";
 import { systemUser } from "../../../../server/core/state/auth/auth-command.ts";
 import { silentLogger } from "../../../../server/lib/logger.ts";
-import { systemEnv } from "../../../../server/member/system-env.ts";
+import { systemEnv } from "../../../../server/lifecycle/system-env.ts";
 import { startMemberOn } from "../../../../server/server.ts";
 import type { Command } from "../../../../tools/cli/client/command.ts";
 import { loadCommands } from "../../../../tools/cli/client/command-description.ts";

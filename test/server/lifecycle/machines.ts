@@ -7,15 +7,15 @@ import { credentialSetting } from "../../../server/core/replica/membership/recor
 import type { Logger } from "../../../server/lib/logger.ts";
 import { systemDisk } from "../../../server/lib/system/system-disk.ts";
 import { quarantineDamaged } from "../../../server/lifecycle/datadir/quarantine.ts";
-import { startWithRepairs } from "../../../server/member/restart.ts";
-import { systemEnv } from "../../../server/member/system-env.ts";
+import { startWithRepairs } from "../../../server/lifecycle/restart.ts";
+import { systemEnv } from "../../../server/lifecycle/system-env.ts";
 import { caKeyFileOf } from "../../../server/pki/pki-paths.ts";
 import { type OpenMember, startMemberOn } from "../../../server/server.ts";
 import { resolveConfig } from "../../../tools/cli/serve/resolve-config.ts";
 import { freeUrls, type MemberUrls, memberFlags } from "../../support/members.ts";
 import { waitFor } from "../../support/wait.ts";
 import { runInProcess } from "../../tools/cli/run-program.ts";
-import { findUnlisted } from "../lifecycle/unlisted-files.ts";
+import { findUnlisted } from "./unlisted-files.ts";
 
 export const kinds = ["init", "join", "static"] as const;
 export type Kind = (typeof kinds)[number];

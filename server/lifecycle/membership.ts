@@ -11,12 +11,12 @@ import { StateError } from "../core/state/errors.ts";
 import type { Clock } from "../lib/clock.ts";
 import type { Logger } from "../lib/logger.ts";
 import { sleep } from "../lib/sleep.ts";
-import { removeCopyMarkers } from "../lifecycle/bootstrap/copy-marker.ts";
-import { bootstrapsSingleMember } from "../lifecycle/bootstrap/former-cluster.ts";
-import type { JoinConfig } from "../lifecycle/bootstrap/join.ts";
-import { localRejoinFile, type RejoinFile, RejoinFileWriter } from "../lifecycle/bootstrap/rejoin-file.ts";
-import { type DataDirs, removeSetAside } from "../lifecycle/datadir/set-aside.ts";
+import { removeCopyMarkers } from "./bootstrap/copy-marker.ts";
+import { bootstrapsSingleMember } from "./bootstrap/former-cluster.ts";
+import type { JoinConfig } from "./bootstrap/join.ts";
+import { localRejoinFile, type RejoinFile, RejoinFileWriter } from "./bootstrap/rejoin-file.ts";
 import type { ClusterCore } from "./context.ts";
+import { type DataDirs, removeSetAside } from "./datadir/set-aside.ts";
 
 export interface MembershipOptions
   extends Pick<

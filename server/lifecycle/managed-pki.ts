@@ -4,8 +4,13 @@ import { MemberTable } from "../core/state/cluster/member-table.ts";
 import { BufferedBackend } from "../core/storage/buffered-backend.ts";
 import { dataFiles } from "../lib/data-files.ts";
 import { type Disk, isNoSpaceError } from "../lib/disk.ts";
-import { mayHaveFormerPeers, redialCycleMs } from "../lifecycle/bootstrap/former-cluster.ts";
-import { findRejoinRecord, readRejoinFile } from "../lifecycle/bootstrap/rejoin-file.ts";
+import { hasDirectoryId, knownMemberIds } from "../peers/known-directories.ts";
+import { ManagedPki } from "../pki/managed-pki.ts";
+import { PkiSetupError } from "../pki/start-policy.ts";
+import { mayHaveFormerPeers, redialCycleMs } from "./bootstrap/former-cluster.ts";
+import { findRejoinRecord, readRejoinFile } from "./bootstrap/rejoin-file.ts";
+import type { MemberContext } from "./context.ts";
+import { rejoinFileOf } from "./context.ts";
 import {
   hasIdentity,
   type Identity,
@@ -13,13 +18,8 @@ import {
   loadIdentity,
   recoveryAdvice,
   StartError,
-} from "../lifecycle/datadir/identity.ts";
-import { readDamage } from "../lifecycle/datadir/quarantine.ts";
-import { hasDirectoryId, knownMemberIds } from "../peers/known-directories.ts";
-import { ManagedPki } from "../pki/managed-pki.ts";
-import { PkiSetupError } from "../pki/start-policy.ts";
-import type { MemberContext } from "./context.ts";
-import { rejoinFileOf } from "./context.ts";
+} from "./datadir/identity.ts";
+import { readDamage } from "./datadir/quarantine.ts";
 
 /**
  * Returns undefined unless the member manages its certificates. Otherwise, the peer certificate exists afterwards.

@@ -4,8 +4,8 @@
 import { ScaleDown } from "../core/replica/membership/scale-down.ts";
 import { sleep } from "../lib/sleep.ts";
 import { readConfigMap, readReplicas, setConfigMapKey } from "../lib/system/system-kubernetes.ts";
-import { type Identity, StartError } from "../lifecycle/datadir/identity.ts";
 import type { ClusterCore, MemberContext } from "./context.ts";
+import { type Identity, StartError } from "./datadir/identity.ts";
 
 const recordOf = (statefulSet: string): string => `${statefulSet}-bootstrapped`;
 const purpose = "While this ConfigMap exists, pods with empty volumes do not create an empty cluster.";

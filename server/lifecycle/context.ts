@@ -6,8 +6,8 @@ import type { Backend } from "../core/storage/backend.ts";
 import type { Logger } from "../lib/logger.ts";
 import type { PrometheusMetrics } from "../lib/metrics/prometheus-metrics.ts";
 import type { Random } from "../lib/random.ts";
-import type { RejoinFile } from "../lifecycle/bootstrap/rejoin-file.ts";
 import type { PeerVerifier } from "../peers/peer-verifier.ts";
+import type { RejoinFile } from "./bootstrap/rejoin-file.ts";
 import type { DisposableStack } from "./disposable-stack.ts";
 import type { Env } from "./env.ts";
 

@@ -13,11 +13,11 @@ import { LmdbStore } from "../core/storage/lmdb-store.ts";
 import { dataFiles } from "../lib/data-files.ts";
 import { systemClock as clock } from "../lib/system/system-clock.ts";
 import { systemDisk as disk } from "../lib/system/system-disk.ts";
-import { migrateSchema } from "../lifecycle/bootstrap/schema-migration.ts";
-import { openDataDir, openWalDir } from "../lifecycle/datadir/data-dir.ts";
-import { lockDir } from "../lifecycle/datadir/dir-lock.ts";
-import { missingStoreError, wasRestored } from "../lifecycle/datadir/identity.ts";
 import { hasDirectoryId } from "../peers/known-directories.ts";
+import { migrateSchema } from "./bootstrap/schema-migration.ts";
+import { openDataDir, openWalDir } from "./datadir/data-dir.ts";
+import { lockDir } from "./datadir/dir-lock.ts";
+import { missingStoreError, wasRestored } from "./datadir/identity.ts";
 import type { Env } from "./env.ts";
 
 const hasStore = (dir: string): boolean =>

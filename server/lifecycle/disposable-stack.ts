@@ -1,6 +1,6 @@
 // A stack of cleanup functions that run in reverse order. A resource that is added after closing has begun is closed
 // too, so that stopping a member during startup leaks nothing.
-import { StartError } from "../lifecycle/datadir/identity.ts";
+import { StartError } from "./datadir/identity.ts";
 
 type Close = () => Promise<void> | void;
 

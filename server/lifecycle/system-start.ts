@@ -3,11 +3,6 @@ import type { MemberConfig } from "../config.ts";
 import type { NewMemberResponse } from "../core/replica/membership/join-protocol.ts";
 import { areLoopback, areRemote, isValidPeerUrl, reachableFlags } from "../core/replica/membership/peer-urls.ts";
 import { isLocalHost } from "../lib/system/system-hosts.ts";
-import { withCopyMarker } from "../lifecycle/bootstrap/copy-marker.ts";
-import { bootstrapsSingleMember, listenForFormerPeers } from "../lifecycle/bootstrap/former-cluster.ts";
-import { findEarlierBackups } from "../lifecycle/bootstrap/initial-snapshot.ts";
-import { type Identity, StartError } from "../lifecycle/datadir/identity.ts";
-import { carryOutStart, type StartNetwork } from "../lifecycle/start.ts";
 import type { DialOptions } from "../peers/dial.ts";
 import { fetchCluster } from "../peers/fetch-cluster.ts";
 import { sendNewMemberRequest } from "../peers/join-exchange.ts";
@@ -15,10 +10,15 @@ import { type NewMemberListenerOptions, PeerListener } from "../peers/peer-liste
 import { peerTimeouts } from "../peers/timeouts.ts";
 import type { ManagedPki } from "../pki/managed-pki.ts";
 import type { TlsContext } from "../transport/tls/tls-context.ts";
+import { withCopyMarker } from "./bootstrap/copy-marker.ts";
+import { bootstrapsSingleMember, listenForFormerPeers } from "./bootstrap/former-cluster.ts";
+import { findEarlierBackups } from "./bootstrap/initial-snapshot.ts";
 import { type MemberContext, randomId, rejoinFileOf } from "./context.ts";
+import { type Identity, StartError } from "./datadir/identity.ts";
 import type { MemberDirs } from "./env.ts";
 import { findClusterRecord, preventEmptyCluster } from "./kubernetes.ts";
 import { fetchCaKeysAfterJoin, openManagedPki, recordTlsRequired } from "./managed-pki.ts";
+import { carryOutStart, type StartNetwork } from "./start.ts";
 import { memberListFetcher } from "./system-membership.ts";
 
 export interface PeerTls {

@@ -9,15 +9,15 @@ import { StateError } from "../core/state/errors.ts";
 import { shellQuote } from "../lib/shell-quote.ts";
 import { sleep } from "../lib/sleep.ts";
 import { isLocalHost } from "../lib/system/system-hosts.ts";
-import { shouldAdoptPeerUrls } from "../lifecycle/bootstrap/ignored-bootstrap-flags.ts";
-import { type Identity, type InitialPeer, otherPeerUrls, StartError } from "../lifecycle/datadir/identity.ts";
 import type { DialOptions } from "../peers/dial.ts";
 import { fetchClusterAt, type RunningCluster } from "../peers/fetch-cluster.ts";
 import { peerTimeouts } from "../peers/timeouts.ts";
 import { parseEnrolledName, parseJoinToken, type TokenScope, verifyJoinToken } from "../pki/join-token.ts";
 import { recordTokenUse } from "../pki/token-store.ts";
 import { addressOf } from "../transport/call-context.ts";
+import { shouldAdoptPeerUrls } from "./bootstrap/ignored-bootstrap-flags.ts";
 import { type ClusterCore, type MemberContext, randomId, rejoinFileOf } from "./context.ts";
+import { type Identity, type InitialPeer, otherPeerUrls, StartError } from "./datadir/identity.ts";
 import type { MemberDirs } from "./env.ts";
 import { Membership } from "./membership.ts";
 

@@ -2,7 +2,7 @@
 
 import { hasOpenFailed } from "../core/storage/open-guard.ts";
 import { keepProcessAlive, systemClock } from "../lib/system/system-clock.ts";
-import { RepairRequiredError } from "../lifecycle/bootstrap/repair.ts";
+import { RepairRequiredError } from "./bootstrap/repair.ts";
 
 interface Hooks {
   readonly onFailed: (error: unknown) => void;
