@@ -44,7 +44,6 @@ test("the old store is not deleted if the WAL cannot be opened", async (t) => {
   renameSync(wal, moved);
   await assert.rejects(startFixtureMember(member), /the WAL in .* is missing/);
   assert(readdirSync(member.storeDir).includes("data.mdb"));
-  rmSync(wal, { recursive: true });
   renameSync(moved, wal);
   await member.migrateAndVerify();
 });
