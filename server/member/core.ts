@@ -17,6 +17,7 @@ import { Wal, type WalOptions } from "../core/wal/wal.ts";
 import { WatchHub } from "../core/watch/watch-hub.ts";
 import type { WatchLimits } from "../core/watch/watch-stream.ts";
 import type { Clock } from "../lib/clock.ts";
+import { dataFiles } from "../lib/data-files.ts";
 import type { Disk } from "../lib/disk.ts";
 import type { Logger } from "../lib/logger.ts";
 import type { Metrics } from "../lib/metrics/metrics.ts";
@@ -29,6 +30,7 @@ import {
   waitForRegistration,
 } from "../lifecycle/bootstrap/register-data-dir.ts";
 import { isDamage, recordDamage } from "../lifecycle/bootstrap/repair.ts";
+import type { ClusterCore } from "../lifecycle/context.ts";
 import type { Identity } from "../lifecycle/datadir/identity.ts";
 import {
   checkNotQuarantined,
@@ -82,11 +84,7 @@ export interface MemberCoreOptions<T extends Transport = Transport> {
   readonly onOpened: (close: () => Promise<void> | void) => void;
 }
 
-export interface MemberCore<T extends Transport = Transport> {
-  /** Not running until {@link MemberCore.start} is called. */
-  readonly replica: Replica;
-  readonly peerVerifier: PeerVerifier;
-  readonly transport: T;
+export interface MemberCore<T extends Transport = Transport> extends ClusterCore<T> {
   /** Receives messages and requests from peers. */
   readonly peerHandler: PeerHandler;
   /**
@@ -95,7 +93,6 @@ export interface MemberCore<T extends Transport = Transport> {
    * @throws DataDirMismatchError if a peer has recorded another data directory for this member.
    */
   readonly start: () => Promise<void>;
-  readonly backend: Backend;
   readonly hub: WatchHub;
   /** The history that this start replaced, if it did so only because `--force-new-cluster` was left on. */
   readonly reforcedHistoryId: bigint | undefined;
@@ -237,7 +234,7 @@ async function openData(options: MemberCoreOptions, replica: () => Replica) {
     onFailed: (error) => replica().fail(error),
   });
   onOpened(() => wal.close());
-  const snapshots = new SnapshotStore(disk, join(dir, "snapshots"), clock);
+  const snapshots = new SnapshotStore(disk, join(dir, dataFiles.snapshots.name), clock);
   const unfinished = checkWalMatchesStore(wal, machine, snapshots, walDir);
   if (unfinished !== undefined)
     logger.log("info", "resuming an interrupted snapshot installation", { index: unfinished.meta.index });

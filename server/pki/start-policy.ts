@@ -1,12 +1,9 @@
-// Decides whether a member with managed certificates may start, and whether it may create CAs. Both checks keep a member
-// that has lost its data or its CAs from silently becoming a new cluster.
+// Decides whether a member with managed certificates may create CAs. A member that has lost them must not silently get new ones.
 import { existsSync } from "node:fs";
 import { join } from "node:path";
-import { caDirOf, endpointsFileOf } from "./pki-paths.ts";
+import { dataFiles } from "../lib/data-files.ts";
+import { caDirOf } from "./pki-paths.ts";
 import type { SidecarUser } from "./sidecar-user.ts";
-
-/** An empty file in the member directory. A start with managed certificates creates it, and so does a restore that keeps the CAs. */
-export const tlsMarkerName = "requires-tls";
 
 /** See `pki` in the member's configuration. */
 export interface PkiSettings {
@@ -24,33 +21,14 @@ export interface DataDirState {
   readonly hasData: boolean;
   /** Whether a member has run on it. */
   readonly hasRun: boolean;
-  /** Whether it has the file {@link tlsMarkerName}. */
+  /** Whether it has the file `requires-tls`. */
   readonly requiresTls: boolean;
-  /** The number of members in `--initial-cluster`. */
-  readonly initialClusterSize: number;
   readonly readMembers: () => Promise<readonly { readonly peerUrls: readonly string[] }[]>;
 }
 
 /** The member cannot start with its certificates. The message gives the remedy. */
 export class PkiSetupError extends Error {
   override readonly name = "PkiSetupError";
-}
-
-/**
- * Rejects a member that has served before and would now create an empty cluster. Only `init` may do that.
- *
- * @param canJoin Whether the member has `--join` or a rejoin file.
- * @throws PkiSetupError
- */
-export function checkDataNotLost(settings: PkiSettings, data: DataDirState, canJoin: () => boolean): void {
-  if (data.hasData || data.hasRun || settings.isInit || data.initialClusterSize > 1) return;
-  const hasServed = existsSync(endpointsFileOf(settings.dir));
-  if (!hasServed || canJoin()) return;
-  const remedy = settings.sharedCaDir ? `delete ${settings.dir}` : "run `quorate init`";
-  throw new PkiSetupError(
-    `failed to start the member: ${data.path} has no data, but its PKI directory belongs to a cluster. Restore a ` +
-      `backup, or start with --join; to create an empty cluster, ${remedy}`,
-  );
 }
 
 export interface CaPlan {
@@ -74,7 +52,7 @@ export async function planCas(settings: PkiSettings, data: DataDirState): Promis
     throw new PkiSetupError(
       `failed to find the CAs of ${data.path}: ${caDirOf(settings.dir)} does not exist. Set --pki-dir to the directory ` +
         "that the restore or the previous start used; to create new CAs, which no existing client trusts, delete " +
-        join(data.path, "member", tlsMarkerName),
+        join(data.path, dataFiles.member.name, dataFiles.requiresTls.name),
     );
   }
   if (!data.hasRun) return { createsCas: settings.isInit, securesExistingData: false };

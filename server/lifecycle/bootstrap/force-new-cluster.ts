@@ -17,19 +17,19 @@ import type { StateMachine } from "../../core/state/state-machine.ts";
 import { WorkBudget } from "../../core/state/work-budget.ts";
 import type { Wal } from "../../core/wal/wal.ts";
 import type { Clock } from "../../lib/clock.ts";
+import { dataFiles } from "../../lib/data-files.ts";
 import type { Disk } from "../../lib/disk.ts";
 import type { Logger } from "../../lib/logger.ts";
 import { nextTurn } from "../../lib/sleep.ts";
-import { hasDirectoryId, type KnownDirectories } from "../../peers/known-directories.ts";
+import type { KnownDirectories } from "../../peers/known-directories.ts";
 import {
-  hasIdentity,
   type Identity,
   type InitialPeer,
   lostQuorumAdvice,
   MissingDataError,
   StartError,
 } from "../datadir/identity.ts";
-import { copyBackAdvice, describeSetAside, isSettingAside } from "../datadir/set-aside.ts";
+import { copyBackAdvice, describeSetAside } from "../datadir/set-aside.ts";
 import { createForceFence } from "./force-fence.ts";
 import type { RegistrationOptions } from "./register-data-dir.ts";
 
@@ -55,20 +55,16 @@ export interface ForceOptions {
 }
 
 /** No working cluster can be made from this data. */
-class UnforceableError extends StartError {}
+export class UnforceableError extends StartError {}
 /** An interrupted operation has left the data in two places. Any normal start completes it, also without a quorum. */
-class UnfinishedError extends UnforceableError {}
+export class UnfinishedError extends UnforceableError {}
 
 const scanBytes = 1024 * 1024;
 const scrubStepRows = 10_000;
 /** Proposal ID of entries that no client waits for. */
 const noProposal = { proposer: 0, sequence: 0 };
 
-/**
- * A file of this name in the member directory acts as the flag, for one start of one member. Where all members get their
- * flags from one manifest, the flag would reach them all, and would return with a rollback.
- */
-const forceFileName = "force-new-cluster";
+const forceFileName = dataFiles.forceRequest.name;
 
 export const hasForceFile = (disk: Disk, dir: string): boolean => disk.list(dir).includes(forceFileName);
 
@@ -79,27 +75,22 @@ export async function removeForceFile(disk: Disk, dir: string): Promise<void> {
   await disk.syncDir(dir);
 }
 
-const noDataText = "--force-new-cluster requires existing member data in --data-dir (omit it after a snapshot restore)";
+export const noDataText =
+  "--force-new-cluster requires existing member data in --data-dir (omit it after a snapshot restore)";
 
-export interface ForceCheckOptions extends Pick<ForceOptions, "disk" | "dir"> {
+export interface ForceRequest extends Pick<ForceOptions, "disk" | "dir"> {
   readonly hasFlag: boolean;
-  /** Verifies the structure of the store's file, before LMDB opens it. */
-  readonly checkStore: () => Promise<void> | undefined;
 }
 
 /**
- * Calls `open`, which opens the member's data and calls {@link forceNewCluster}. A forced start without data fails first,
- * because `open` would move data, create CAs, or found or join a cluster.
+ * Calls `open`, which opens the member's data and calls {@link forceNewCluster}.
  *
  * @throws StartError if the start is forced and the data is unfit. It has no cause, so the damage is not recorded.
  */
-export async function withForceChecks<T>(options: ForceCheckOptions, open: () => Promise<T>): Promise<T> {
-  const { disk, dir, hasFlag, checkStore } = options;
+export async function explainFailedForce<T>(options: ForceRequest, open: () => Promise<T>): Promise<T> {
+  const { disk, dir, hasFlag } = options;
   if (!hasFlag && !hasForceFile(disk, dir)) return open();
   try {
-    if (isSettingAside(disk, dir)) throw new UnfinishedError("this member has begun to set its data aside");
-    if (!hasIdentity(disk, dir) || !hasDirectoryId(disk, dir)) throw new UnforceableError(noDataText);
-    await checkStore();
     return await open();
   } catch (error) {
     if (!(error instanceof UnforceableError || error instanceof MissingDataError || isCorruption(error))) throw error;
@@ -110,7 +101,7 @@ export async function withForceChecks<T>(options: ForceCheckOptions, open: () =>
   }
 }
 
-function remedyFor(error: Error, { disk, dir }: ForceCheckOptions): string {
+function remedyFor(error: Error, { disk, dir }: ForceRequest): string {
   if (error instanceof UnfinishedError)
     return "Start it once without --force-new-cluster to complete that, and try again.";
   const withQuorum = "If the other members have a quorum, start this one without --force-new-cluster.";

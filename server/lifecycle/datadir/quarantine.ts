@@ -2,10 +2,11 @@
 // directory. Otherwise it could vote with the same data at a later start, when that peer is unavailable.
 import { join } from "node:path";
 import { readCheckedJson, writeCheckedJson } from "../../lib/checked-json.ts";
+import { dataFiles } from "../../lib/data-files.ts";
 import type { Disk } from "../../lib/disk.ts";
 import { lostQuorumAdvice, recoveryAdvice, StartError } from "./identity.ts";
 
-const fileName = "quarantine.json";
+const fileName = dataFiles.quarantine.name;
 
 interface QuarantineFile {
   /** The cause and the remedy, reported at every start. */
@@ -98,11 +99,12 @@ export function withQuarantine(
   };
 }
 
+export const quarantineError = (disk: Disk, dir: string): StartError =>
+  new StartError(`the data directory is quarantined by ${quarantinePathOf(dir)}: ${readQuarantine(disk, dir).message}`);
+
 /** @throws StartError if the data directory is quarantined. */
 export function checkNotQuarantined(disk: Disk, dir: string): void {
-  if (!isQuarantined(disk, dir)) return;
-  const { message } = readQuarantine(disk, dir);
-  throw new StartError(`the data directory is quarantined by ${quarantinePathOf(dir)}: ${message}`);
+  if (isQuarantined(disk, dir)) throw quarantineError(disk, dir);
 }
 
 /** Call only after `--force-new-cluster` is durable: the new cluster has no other history to conflict with. */

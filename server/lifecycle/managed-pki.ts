@@ -2,9 +2,15 @@
 import { join } from "node:path";
 import { MemberTable } from "../core/state/cluster/member-table.ts";
 import { BufferedBackend } from "../core/storage/buffered-backend.ts";
+import { dataFiles } from "../lib/data-files.ts";
 import { type Disk, isNoSpaceError } from "../lib/disk.ts";
-import { mayHaveFormerPeers, redialCycleMs } from "../lifecycle/bootstrap/former-cluster.ts";
-import { findRejoinRecord, readRejoinFile } from "../lifecycle/bootstrap/rejoin-file.ts";
+import { hasDirectoryId, knownMemberIds } from "../peers/known-directories.ts";
+import { ManagedPki } from "../pki/managed-pki.ts";
+import { PkiSetupError } from "../pki/start-policy.ts";
+import { mayHaveFormerPeers, redialCycleMs } from "./bootstrap/former-cluster.ts";
+import { findRejoinRecord, readRejoinFile } from "./bootstrap/rejoin-file.ts";
+import type { MemberContext } from "./context.ts";
+import { rejoinFileOf } from "./context.ts";
 import {
   hasIdentity,
   type Identity,
@@ -12,14 +18,8 @@ import {
   loadIdentity,
   recoveryAdvice,
   StartError,
-} from "../lifecycle/datadir/identity.ts";
-import { readDamage } from "../lifecycle/datadir/quarantine.ts";
-import { hasDirectoryId, knownMemberIds } from "../peers/known-directories.ts";
-import { ManagedPki } from "../pki/managed-pki.ts";
-import { PkiSetupError, tlsMarkerName } from "../pki/start-policy.ts";
-import { parseListenUrl } from "../transport/listen-url.ts";
-import type { MemberContext } from "./context.ts";
-import { rejoinFileOf } from "./system-membership.ts";
+} from "./datadir/identity.ts";
+import { readDamage } from "./datadir/quarantine.ts";
 
 /**
  * Returns undefined unless the member manages its certificates. Otherwise, the peer certificate exists afterwards.
@@ -29,10 +29,7 @@ import { rejoinFileOf } from "./system-membership.ts";
  */
 export async function openManagedPki(context: MemberContext, memberDir: string): Promise<ManagedPki | undefined> {
   const { config, env, logger, metrics, parts } = context;
-  if (config.pki === undefined) {
-    checkTlsNotLost(context, memberDir);
-    return undefined;
-  }
+  if (config.pki === undefined) return undefined;
   const pki = new ManagedPki({
     settings: config.pki,
     join: config.join,
@@ -60,30 +57,20 @@ export async function openManagedPki(context: MemberContext, memberDir: string):
       hasData: hasIdentity(env.disk, memberDir),
       hasRun: hasDirectoryId(env.disk, memberDir),
       requiresTls: requiresTls(env.disk, memberDir),
-      initialClusterSize: config.initialCluster.length,
       readMembers: () => readStoredMembers(context, memberDir),
     })
     .catch(rethrowAsStartError);
   return pki;
 }
 
-const requiresTls = (disk: Disk, memberDir: string): boolean => disk.list(memberDir).includes(tlsMarkerName);
-
-/** Without this check, an omitted --pki-dir or an unmounted volume would make the member serve its data in plaintext. */
-function checkTlsNotLost({ config, env }: MemberContext, memberDir: string): void {
-  const urls = [...config.listenClientUrls, ...config.listenClientHttpUrls, ...config.listenPeerUrls];
-  if (!requiresTls(env.disk, memberDir) || urls.every((url) => parseListenUrl(url).isTls)) return;
-  throw new StartError(
-    `failed to find the PKI directory: ${config.dataDir} was used with managed certificates. ` +
-      `Set --pki-dir; to run without TLS for clients or peers, delete ${join(memberDir, tlsMarkerName)}`,
-  );
-}
+const requiresTls = (disk: Disk, memberDir: string): boolean =>
+  disk.list(memberDir).includes(dataFiles.requiresTls.name);
 
 /** Call it once the member has an identity. Until then, a restore may need the directory to be empty. */
 export async function recordTlsRequired({ env: { disk }, logger }: MemberContext, memberDir: string): Promise<void> {
   if (requiresTls(disk, memberDir)) return;
   try {
-    await disk.open(join(memberDir, tlsMarkerName), "create").close();
+    await disk.open(join(memberDir, dataFiles.requiresTls.name), "create").close();
     await disk.syncDir(memberDir);
   } catch (error) {
     // A member must be able to start on a full disk.
@@ -119,7 +106,7 @@ async function readStoredMembers(
   const record = readDamage(env.disk, memberDir) && findRejoinRecord(env.disk, memberDir, undefined);
   if (record) return record.peerUrls.map((url) => ({ id: 0n, peerUrls: [url] }));
   // Rejects a data directory of a newer version before its store is opened.
-  const { initialPeers } = await loadIdentity(env.disk, memberDir, config, async () => undefined);
+  const { initialPeers } = loadIdentity(env.disk, memberDir, config);
   // Decides the result already. A pod with shared CAs gets here at every start.
   if (initialPeers.some(({ peerUrls }) => peerUrls.some((url) => url.startsWith("https:")))) return [...initialPeers];
   const store = await env.openStore(memberDir, metrics, logger.child("storage"));

@@ -10,21 +10,18 @@ import {
 } from "../core/storage/generations.ts";
 import { checkStoreFile } from "../core/storage/lmdb-file-check.ts";
 import { LmdbStore } from "../core/storage/lmdb-store.ts";
+import { dataFiles } from "../lib/data-files.ts";
 import { systemClock as clock } from "../lib/system/system-clock.ts";
 import { systemDisk as disk } from "../lib/system/system-disk.ts";
-import { migrateSchema } from "../lifecycle/bootstrap/schema-migration.ts";
-import { openDataDir, openWalDir } from "../lifecycle/datadir/data-dir.ts";
-import { lockDir } from "../lifecycle/datadir/dir-lock.ts";
-import { MissingDataError, wasRestored } from "../lifecycle/datadir/identity.ts";
 import { hasDirectoryId } from "../peers/known-directories.ts";
+import { migrateSchema } from "./bootstrap/schema-migration.ts";
+import { openDataDir, openWalDir } from "./datadir/data-dir.ts";
+import { lockDir } from "./datadir/dir-lock.ts";
+import { missingStoreError, wasRestored } from "./datadir/identity.ts";
 import type { Env } from "./env.ts";
 
-function checkStoreExists(dir: string): void {
-  const storeDir = join(dir, "store");
-  disk.makeDir(storeDir);
-  if (storeExists(storeDir) || !(hasDirectoryId(disk, dir) || wasRestored(disk, dir))) return;
-  throw new MissingDataError(`failed to open the store in ${storeDir}: data.mdb is missing or empty`);
-}
+const hasStore = (dir: string): boolean =>
+  disk.list(dir).includes(dataFiles.store.name) && storeExists(join(dir, dataFiles.store.name));
 
 export const systemEnv: Env = {
   clock,
@@ -45,13 +42,14 @@ export const systemEnv: Env = {
       await Promise.allSettled([migration]);
     });
     await migration;
-    return { dir, walDir, spoolDir: join(dir, "snapshots") };
+    return { dir, walDir, spoolDir: join(dir, dataFiles.snapshots.name) };
   },
   async openStore(dir, metrics, logger) {
     // Do not create an empty store: it would supersede the real one, and would even pass the WAL check of a recently
     // restored member.
-    checkStoreExists(dir);
-    const storeDir = join(dir, "store");
+    if (!hasStore(dir) && (hasDirectoryId(disk, dir) || wasRestored(disk, dir))) throw missingStoreError(dir);
+    const storeDir = join(dir, dataFiles.store.name);
+    disk.makeDir(storeDir);
     const store = new LmdbStore({ dir: storeDir, clock, metrics, logger, checkRow });
     try {
       await fsyncCurrentGeneration(storeDir);
@@ -62,14 +60,13 @@ export const systemEnv: Env = {
       throw error;
     }
   },
-  checkStoreExists,
+  hasStore,
   async checkStore(dir) {
-    const storeDir = join(dir, "store");
-    disk.makeDir(storeDir);
-    if (storeExists(storeDir)) await checkStoreFile(join(currentGeneration(storeDir), "data.mdb"), clock);
+    const storeDir = join(dir, dataFiles.store.name);
+    if (hasStore(dir)) await checkStoreFile(join(currentGeneration(storeDir), "data.mdb"), clock);
   },
   async removeObsoleteStores(dir, logger) {
-    await removeObsoleteGenerations(join(dir, "store")).catch((error: unknown) => {
+    await removeObsoleteGenerations(join(dir, dataFiles.store.name)).catch((error: unknown) => {
       logger.log("warn", "failed to remove the previous store; the next start will retry", { error: String(error) });
     });
   },

@@ -5,21 +5,21 @@ import { areSameUrls } from "../core/replica/membership/peer-urls.ts";
 import { bytesForRejoin } from "../core/replica/membership/repair-handler.ts";
 import { acceptedFeatureVersions } from "../core/state/feature-version.ts";
 import { sleep } from "../lib/sleep.ts";
-import { hasCopyMarker } from "../lifecycle/bootstrap/copy-marker.ts";
-import { findRejoinRecord, forgetRegisteredUrls } from "../lifecycle/bootstrap/rejoin-file.ts";
-import { RepairRequiredError } from "../lifecycle/bootstrap/repair.ts";
-import { type Identity, StartError } from "../lifecycle/datadir/identity.ts";
-import { requestSetAside } from "../lifecycle/datadir/set-aside.ts";
 import type { DialOptions } from "../peers/dial.ts";
 import type { PeerTransport } from "../peers/peer-transport.ts";
-import type { MemberContext } from "./context.ts";
-import type { MemberCore } from "./core.ts";
+import { hasCopyMarker } from "./bootstrap/copy-marker.ts";
+import { findRejoinRecord, forgetRegisteredUrls } from "./bootstrap/rejoin-file.ts";
+import { RepairRequiredError } from "./bootstrap/repair.ts";
+import type { ClusterCore, MemberContext } from "./context.ts";
+import { rejoinFileOf } from "./context.ts";
+import { type Identity, StartError } from "./datadir/identity.ts";
+import { requestSetAside } from "./datadir/set-aside.ts";
 import type { MemberDirs } from "./env.ts";
-import { newMemberSender, rejoinFileOf } from "./system-membership.ts";
+import { newMemberSender } from "./system-start.ts";
 
 interface MoveOptions {
   readonly identity: Identity;
-  readonly core: MemberCore<PeerTransport> & { readonly hasLeader: Promise<void> };
+  readonly core: ClusterCore<PeerTransport> & { readonly hasLeader: Promise<void> };
   readonly dirs: MemberDirs;
   readonly tls: DialOptions["tls"];
 }
