@@ -8,8 +8,6 @@ import { type BackupInfo, formatIdentity, type StoredBackup } from "./location.t
 
 export interface BackupLedgerOptions {
   readonly historyId: () => bigint;
-  /** Whether the cluster's feature version has settings. Without them, the ledger stays empty. */
-  readonly hasSettings: () => boolean;
   readonly getSetting: (name: string) => string | undefined;
   readonly setSetting: (name: string, value: string) => Promise<void>;
   readonly randomId: () => bigint;
@@ -84,7 +82,7 @@ export class BackupLedger {
 
   /** Whether a backup has this cluster's identity, but was saved from a copy of its data directory. */
   #isFromCopy(backup: BackupInfo): boolean {
-    if (backup.identity !== this.identity || !this.#options.hasSettings()) return false;
+    if (backup.identity !== this.identity) return false;
     // Only a leader's uploads are listed. A copy has a leader too, whose backups reveal it.
     if (backup.memberId !== undefined) return false;
     const { uploads } = this.#read();
@@ -125,7 +123,6 @@ export class BackupLedger {
 
   /** Call before a backup is uploaded. Resolves with whether other members will recognize it. Never rejects. */
   async begin({ createdAtMs, revision }: Upload): Promise<boolean> {
-    if (!this.#options.hasSettings()) return true;
     this.#unwritten = [...this.#unwritten, { createdAtMs, revision }].slice(-maxUploads);
     const isWritten = await this.#tryWrite(ledgerSetting, this.#read());
     if (isWritten) this.#unwritten = [];
@@ -134,7 +131,6 @@ export class BackupLedger {
 
   /** Call when a backup has been verified. Never rejects. */
   async finish({ createdAtMs, revision }: Upload, details: Pick<LastBackup, "credentials" | "isExtra">): Promise<void> {
-    if (!this.#options.hasSettings()) return;
     await this.#tryWrite(lastSetting, { createdAtMs, revision, identity: this.#read().identity, ...details });
   }
 

@@ -1,12 +1,14 @@
-// Raises the cluster feature version once every member supports a higher one, and records it in the data directory.
+// Raises the cluster feature version: to this build's minimum at startup, and further once every member supports a higher
+// one. Records it in the data directory.
 
 import { ReplicaError } from "../core/replica/errors.ts";
 import type { Replica } from "../core/replica/replica.ts";
 import { systemUser } from "../core/state/auth/auth-command.ts";
-import { initialFeatureVersion } from "../core/state/feature-version.ts";
+import { initialFeatureVersion, supportedFeatureVersions } from "../core/state/feature-version.ts";
 import type { Clock } from "../lib/clock.ts";
 import type { Logger } from "../lib/logger.ts";
 import { sleep } from "../lib/sleep.ts";
+import { proposeWithRetries } from "../lifecycle/bootstrap/publish.ts";
 
 export interface FeatureVersionMonitorOptions {
   readonly replica: Pick<Replica, "memberId" | "machine" | "roleState" | "proposeInternal">;
@@ -33,8 +35,17 @@ export class FeatureVersionMonitor {
     this.#options = options;
   }
 
-  /** Resolves after the first attempt, so that a single member serves its first request at its highest version. */
+  /**
+   * Resolves once this member has applied the minimum version, and a single member its highest one.
+   *
+   * @throws ReplicaError `stopped`, `stopped-waiting`
+   */
   async start(): Promise<void> {
+    const { replica } = this.#options;
+    const { min } = supportedFeatureVersions;
+    // This needs only a quorum: a member that is down cannot return with a build that lacks the minimum.
+    if (replica.machine.featureVersion < min)
+      await proposeWithRetries(replica, { kind: "feature-version", version: min }, this.#options);
     await this.#attempt();
     this.#run().catch(this.#options.onFailed);
   }

@@ -5,7 +5,6 @@ import { isBackedUp } from "../backup/snapshot-extensions.ts";
 import { Snapshots } from "../backup/snapshots.ts";
 import type { BackupConfig } from "../config.ts";
 import { systemUser } from "../core/state/auth/auth-command.ts";
-import { requiredFeatureVersions } from "../core/state/feature-version.ts";
 import type { StateMachine } from "../core/state/state-machine.ts";
 import type { MemberContext } from "./context.ts";
 import type { MemberCore } from "./core.ts";
@@ -60,7 +59,6 @@ export async function startScheduledBackups(
     randomId,
     logger,
     historyId: () => machine.historyId,
-    hasSettings: () => machine.featureVersion >= requiredFeatureVersions.setting,
     getSetting: (name) => machine.settings.get(name),
     setSetting: async (name, value) => {
       const { result } = await replica.proposeInternal({ kind: "setting", name, value }, systemUser);

@@ -51,5 +51,7 @@ export async function fetchClusterAt(url: string, options: DialOptions): Promise
   const { socket, response } = await dial(url, hello, options);
   socket.destroy();
   if (response.kind !== "members") return undefined;
-  return { clusterId: response.clusterId, members: response.members, featureVersion: response.versions.current };
+  const { clusterId, members, versions } = response;
+  // A member that is still starting is about to raise the cluster to its minimum.
+  return { clusterId, members, featureVersion: Math.max(versions.current, versions.min) };
 }

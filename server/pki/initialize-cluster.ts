@@ -1,7 +1,6 @@
 // The replicated part of `quorate init` and of --shared-ca-dir: the root user, auth, and the first join token.
 import { putSetting } from "../core/replica/membership/records.ts";
 import type { Replica } from "../core/replica/replica.ts";
-import { requiredFeatureVersions } from "../core/state/feature-version.ts";
 import { defaultTokenTtlMs, formatJoinToken, generateJoinToken, type TokenAuthority } from "./join-token.ts";
 import { proposeAuthCommands } from "./sidecar-user.ts";
 import { registerJoinToken } from "./token-store.ts";
@@ -10,7 +9,7 @@ import { registerJoinToken } from "./token-store.ts";
 const doneSetting = "pki/initialized";
 
 /**
- * Returns the join token, or undefined if the cluster was already initialized or cannot store tokens yet.
+ * Returns the join token, or undefined if the cluster was already initialized.
  *
  * @param authority Undefined if no token is needed. Several members may then run this at once.
  * @throws ReplicaError, StateError
@@ -31,7 +30,6 @@ export async function initializeCluster(
       { kind: "auth-enable" },
     ]);
   }
-  if (replica.machine.featureVersion < requiredFeatureVersions.setting) return undefined;
   const token = authority && generateJoinToken(authority.hash);
   if (token !== undefined) {
     const description = "created by quorate init";

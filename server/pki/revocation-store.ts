@@ -5,7 +5,6 @@ import { ReplicaError } from "../core/replica/errors.ts";
 import type { Replica } from "../core/replica/replica.ts";
 import type { Principal } from "../core/state/auth/auth-command.ts";
 import { nameOfText } from "../core/state/auth/user-role-codec.ts";
-import { requiredFeatureVersions, revocationFeatureVersion } from "../core/state/feature-version.ts";
 import { listCertificates } from "./client-certificates.ts";
 import {
   type Credential,
@@ -52,7 +51,6 @@ export class RevocationStore {
 
   /** Revokes the certificates with a key. An earlier revocation of it is never postponed. */
   async revokeKey(keyId: string, { effectiveMs, expiresMs }: KeyRevocation): Promise<void> {
-    this.#checkFeatureVersion();
     if (this.#replica.machine.settings.get(keyPrefix + keyId) === undefined) await this.#makeRoomForKey();
     await this.#update<KeyRevocation>(keyPrefix + keyId, (earlier) => ({
       effectiveMs: Math.min(effectiveMs, earlier?.effectiveMs ?? effectiveMs),
@@ -62,16 +60,12 @@ export class RevocationStore {
 
   /** Revokes all certificates that a user has so far, except `kept`. */
   async revokeUser(user: string, effectiveMs: number, kept?: Credential): Promise<void> {
-    this.#checkFeatureVersion();
     await this.#addRule(user, effectiveMs, kept);
   }
 
-  /**
-   * Call it before a user is deleted, so that its certificates stay invalid if the name is used again. It also works
-   * while some members cannot enforce that, because {@link RevocationStore.beforeUserAdd} then rejects the name.
-   */
+  /** Call it before a user is deleted, so that its certificates stay invalid if the name is used again. */
   async beforeUserDelete(user: string): Promise<void> {
-    if (this.#replica.machine.featureVersion >= requiredFeatureVersions.setting) await this.#addRule(user, immediately);
+    await this.#addRule(user, immediately);
   }
 
   /** Call it before a user is added. It keeps the certificates of an earlier user of that name revoked. */
@@ -82,17 +76,11 @@ export class RevocationStore {
       (record) => record.user === user && firstIssuedMsOf(record.serialNumber) === 0,
     );
     if (minIssuedMsOf(settings, user) === 0 && !hasUntimed) return;
-    this.#checkFeatureVersion();
     // Existing rules are written too, so that a concurrent attempt to drop them fails.
     await this.#updateRules(
       user,
       (rules) => rules ?? [{ issuedBeforeMs: Math.max(1, horizonMsOf(settings)), effectiveMs: immediately }],
     );
-  }
-
-  /** An older member would store the setting and ignore it. */
-  #checkFeatureVersion(): void {
-    if (this.#replica.machine.featureVersion < revocationFeatureVersion) throw new ReplicaError("feature-unavailable");
   }
 
   async #addRule(user: string, effectiveMs: number, kept?: Credential): Promise<void> {

@@ -15,7 +15,6 @@ import {
   encodeInternalCommand,
   stampBytesOf,
 } from "../state/command-codec.ts";
-import { stampFeatureVersion } from "../state/feature-version.ts";
 import { addsToStore } from "../state/guards.ts";
 import type { ProposalStamp } from "../state/mvcc/revision-log.ts";
 import type { ApplyOutcome } from "../state/outcome.ts";
@@ -611,7 +610,7 @@ export class Replica {
   }
 
   #stamp(command: Command, address: string): ProposalStamp | undefined {
-    if (this.machine.featureVersion < stampFeatureVersion || !canCreateRevision(command)) return undefined;
+    if (!canCreateRevision(command)) return undefined;
     return createStamp(this.wallMs(), address);
   }
 

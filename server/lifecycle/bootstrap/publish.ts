@@ -57,7 +57,7 @@ export async function beginHistory(replica: Replica, lineageId: number, options:
  * @throws ReplicaError `stopped`, `stopped-waiting`
  */
 export async function proposeWithRetries(
-  replica: Replica,
+  replica: Pick<Replica, "proposeInternal">,
   command: InternalCommand,
   { clock, logger }: Pick<PublishOptions, "clock" | "logger">,
 ): Promise<void> {

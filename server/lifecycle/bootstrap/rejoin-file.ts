@@ -7,7 +7,6 @@ import { credentialSetting, putSetting, sizeSetting } from "../../core/replica/m
 import { minRepairVoters } from "../../core/replica/membership/repair-handler.ts";
 import type { Replica } from "../../core/replica/replica.ts";
 import { credentialDigest } from "../../core/state/cluster/member-id.ts";
-import { requiredFeatureVersions } from "../../core/state/feature-version.ts";
 import { readCheckedJson, writeCheckedJson } from "../../lib/checked-json.ts";
 import type { Disk } from "../../lib/disk.ts";
 import { StartError } from "../datadir/identity.ts";
@@ -138,11 +137,9 @@ export class RejoinFileWriter {
 
   async #register(file: RejoinFile): Promise<void> {
     const { replica } = this.#options;
-    const { members, featureVersion } = replica.machine;
-    const own = members.get(replica.memberId);
+    const own = replica.machine.members.get(replica.memberId);
     if (own === undefined) return;
     const { credential } = await this.write(file, []);
-    if (featureVersion < requiredFeatureVersions.setting) return;
     await putSetting(replica, { name: credentialSetting(own.id), value: credentialDigest(credential, own.peerUrls) });
   }
 

@@ -7,6 +7,7 @@ import { clusterIdOf, memberIdOf } from "../../core/state/cluster/member-id.ts";
 import {
   acceptedFeatureVersions,
   checkFeatureVersion,
+  checkJoinable,
   initialFeatureVersion,
   supportedFeatureVersions,
 } from "../../core/state/feature-version.ts";
@@ -126,7 +127,7 @@ export async function loadIdentity(
   if (config.initialClusterState === "existing") joined ??= await findInCluster(config, fetchCluster);
   const identity: StoredIdentity =
     joined === undefined ? createIdentity(config) : { ...joined, initialMembers: [], initialPeers: joined.members };
-  checkFeatureVersion("join the cluster", identity.featureVersion, accepted);
+  checkJoinable(identity.featureVersion, accepted);
   await writeIdentity(disk, dir, identity);
   return identity;
 }

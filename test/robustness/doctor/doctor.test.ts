@@ -6,7 +6,7 @@ import { requires } from "../../support/requirements.ts";
 import { DataVolume } from "../chaos/cluster/data-volume.ts";
 import { testManagedCluster } from "./managed-cluster.ts";
 import { memberScenarios, repairScenarios } from "./member-scenarios.ts";
-import { describeScenarios, quoted } from "./scenario.ts";
+import { describeScenarios } from "./scenario.ts";
 import {
   diskScenario,
   failingBackupScenario,
@@ -30,17 +30,6 @@ describe("quorate doctor", { concurrency: 3 }, () => {
   ]);
   describeScenarios("a small quota", { size: 1, flags: () => [smallQuota] }, [liveDataScenario, failingBackupScenario]);
   describeScenarios("a small disk", { size: 1, diskBytes: 128 * 2 ** 20 }, [diskScenario], DataVolume.requiresMount());
-  describeScenarios("an unfinished upgrade", { flags: (name) => (name === "m2" ? ["--max-feature-version=2"] : []) }, [
-    {
-      title: "a member holds the feature version back",
-      async run(cluster) {
-        const held = (await cluster.diagnose(["version.held"]))("version.held");
-        const member = cluster.member(quoted(held, / by (\S+)\. .* without --max-feature-version/));
-        member.flags = [];
-        await cluster.restart(member);
-      },
-    },
-  ]);
   if (isLongRun) test("a cluster from `quorate init` is healthy, and loses a volume and a machine", testManagedCluster);
   if (isLongRun) {
     const scenarios = [...memberScenarios, ...tlsScenarios, ...quotaScenarios].filter(({ isForEtcd }) => isForEtcd);

@@ -9,10 +9,10 @@ import { Mutex } from "../../../recipes/index.ts";
 import type { Client } from "../../../sdk/index.ts";
 import { rpcMethods } from "../../../sdk/internal.ts";
 import { encodeHello } from "../../../server/peers/hello.ts";
-import { unversioned } from "../../../server/peers/peer-versions.ts";
 import { callAuth } from "../../server/services/auth/open-streams.ts";
 import { TestPki } from "../../server/transport/support/certificates.ts";
 import { http2, http2On } from "../../server/transport/support/clients.ts";
+import { acceptedVersions } from "../../support/peer-versions.ts";
 import {
   connectAs,
   host,
@@ -179,7 +179,7 @@ export function ownPkiCases(t: TestContext, member: OwnPkiMember): Case[] {
 
 export const helloOf = (purpose: "members" | "stream", id: number) => {
   const ids = { clusterId: BigInt(purpose === "members" ? 0 : id + 1), from: BigInt(id), to: 0n };
-  return { ...ids, purpose, peerUrls: [], directoryId: 0n, historyId: 0n, versions: unversioned };
+  return { ...ids, purpose, peerUrls: [], directoryId: 0n, historyId: 0n, versions: acceptedVersions };
 };
 
 function peerConnection(

@@ -28,7 +28,11 @@ const next = current + 1;
 const nextRelease = (minVersion: number): Edit[] => [
   { file: "server/version.ts", line: `"${productVersion}"`, broken: '"99.0.0"' },
   { file: "server/core/state/command-codec.ts", line: "downgrade: 40,", broken: "downgrade: 250," },
-  { file: "server/core/state/feature-version.ts", line: "downgrade: 1,", broken: `downgrade: ${next},` },
+  {
+    file: "server/core/state/feature-version.ts",
+    line: "number } = {};",
+    broken: `number } = { downgrade: ${next} };`,
+  },
   {
     file: "server/core/state/feature-version.ts",
     line: `{ min: ${min}, max: ${current} }`,
@@ -42,7 +46,7 @@ const [nextBuild, tooNewBuild, withoutGate, withoutPeerCheck] = buildWithEdits([
     ...nextRelease(min),
     {
       file: "server/core/replica/proposals/admission.ts",
-      line: "requiredFeatureVersions[command.kind] >",
+      line: "(requiredFeatureVersions[command.kind] ?? 0) >",
       broken: "0 >",
     },
   ],
@@ -71,16 +75,6 @@ async function assertRefuses(spec: MemberSpec, build: Build, reason: RegExp): Pr
   await assert.rejects(member.start(), reason);
   assert(content() === before, "the data directory was changed");
 }
-
-test("a rolling restart takes this build from its previous feature version to the current one, under writes", (t) =>
-  RollingCluster.run(t, { args: [`--max-feature-version=${current - 1}`] }, async (cluster) => {
-    const [first] = cluster.specs as [MemberSpec];
-    await cluster.untilFeatureVersion(current - 1);
-    for (const i of [0, 1]) await cluster.replace(i, {});
-    assert.match(await doctor(first), new RegExp(`held at feature version ${current - 1} by m3\\.`));
-    await cluster.replace(2, {});
-    await cluster.untilFeatureVersion(current);
-  }));
 
 test("rolling upgrade, rollback within the window, and a final upgrade, under writes", (t) =>
   RollingCluster.run(t, {}, async (cluster) => {
@@ -151,12 +145,16 @@ test("a build that is too old cannot join, and a supported one receives the vers
   assert.equal(await featureVersionAt(learner), next);
 });
 
-test("a build that is too new refuses both a data directory and a cluster", async (t) => {
-  const { first, leader, learner } = await planLearner(t, {});
+test("a build with a higher minimum does not join a cluster, but opens its data and raises it", async (t) => {
+  const writes = new AcknowledgedWrites();
+  const { first, leader, learner } = await planLearner(t, {}, writes);
   const reason = new RegExp(`at feature version ${current}, but this build requires at least ${next}`);
   await assertRefuses(learner, { ...tooNewBuild, args: joining }, reason);
   await leader.stop();
-  await assertRefuses(first, tooNewBuild, reason);
+  await using upgraded = createMember(first, tooNewBuild);
+  await upgraded.start();
+  assert.equal(await featureVersionAt(first), next);
+  await writes.verify(upgraded.endpoint);
 });
 
 test("a learner that is down blocks a version raise, and exits with the reason if it missed one", async (t) => {

@@ -52,6 +52,11 @@ export class RollingCluster {
   async replace(index: number, build: Build): Promise<ServerUnderTest> {
     await this.moreWrites();
     await this.members[index]!.stop();
+    return this.start(index, build);
+  }
+
+  /** Starts `build` on the data directory of a member that has stopped. Resolves once it serves, which needs a quorum. */
+  async start(index: number, build: Build): Promise<ServerUnderTest> {
     const member = createMember(this.specs[index]!, build);
     this.members[index] = member;
     await member.start();

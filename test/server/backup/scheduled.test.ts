@@ -16,6 +16,7 @@ import { connect } from "../../../sdk/index.ts";
 import { DirectoryStore } from "../../../server/backup/directory-store.ts";
 import { backupNameOf, parseBackupName } from "../../../server/backup/location.ts";
 import { maxCheckIntervalMs } from "../../../server/backup/scheduler.ts";
+import { systemUser } from "../../../server/core/state/auth/auth-command.ts";
 import { iterations } from "../../support/iterations.ts";
 import { LocalCluster } from "../../support/local-cluster.ts";
 import { tempDir } from "../../support/temp-dir.ts";
@@ -223,25 +224,28 @@ test("a restore says how old its backup or file is", async (t) => {
   }
 });
 
-test("at feature version 2, a restart keeps the period's backup, and replaces a corrupt one", async (t) => {
+test("a restart keeps the period's backup that a crash left unrecorded, and replaces a corrupt one", async (t) => {
   const dir = join(tempDir(t), "backups");
-  await using cluster = await LocalCluster.start(1, [
-    `--backup-location=${dir}`,
-    centuryFlag,
-    "--max-feature-version=2",
-  ]);
+  await using cluster = await LocalCluster.start(1, [`--backup-location=${dir}`, centuryFlag]);
   const restart = async (): Promise<void> => {
+    const { replica } = cluster.members[0]!;
+    await replica.proposeInternal({ kind: "setting", name: "backup/last", value: undefined }, systemUser);
     await cluster.stop(0);
     await cluster.start(0);
     await settle(cluster);
   };
   await settle(cluster);
-  await restart();
-  assert.equal(saved(cluster).length, 1);
   const path = join(dir, readdirSync(dir)[0]!);
   writeFileSync(path, readFileSync(path).fill(1, 5000, 5010));
   await restart();
   assert.deepEqual([saved(cluster).length, readdirSync(dir).length], [2, 1]);
+
+  const intact = join(dir, readdirSync(dir)[0]!);
+  await restart();
+  // The credentials in an adopted backup are unknown, so an extra backup may have followed it.
+  const last = JSON.parse(cluster.members[0]!.replica.machine.settings.get("backup/last")!);
+  assert(last.credentials === "" || last.isExtra, "the period's backup was saved again");
+  assert(existsSync(intact));
 });
 
 test("backups with times from a fast clock neither displace newer ones nor hide their age", async (t) => {

@@ -297,13 +297,12 @@ test("changes that cannot work are rejected with the remedy", async (t) => {
   const joinFlag = `--join=${a.spec.peerUrl}`;
   // TEST-NET-1 is never assigned to a host.
   const remote = "http://192.0.2.1:2380";
-  await a.start("--max-feature-version=2");
-  await b.expectWait(/feature version 2; upgrade all members/, joinFlag);
-  await Promise.all([a.stop(), b.stop()]);
+  await a.start();
+  await a.stop();
 
   // A file in place of the state directory.
   writeFileSync(a.stateHome, "");
-  await a.start("--max-feature-version=0");
+  await a.start();
   await b.expectWait(/founding member failed to write .* set --rejoin-file/, joinFlag);
   await b.stop();
 

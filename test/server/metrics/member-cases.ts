@@ -27,7 +27,7 @@ const post = ({ m1 }: Context, path: string, body: object, init: RequestInit = {
 
 export const singleMember: Scenario<Context> = {
   name: "single member",
-  start: (t) => startFixture(t, "--max-feature-version=2", "--memory-budget-bytes=1073741824"),
+  start: (t) => startFixture(t, "--memory-budget-bytes=1073741824"),
   url,
   cases: [
     {
@@ -42,8 +42,6 @@ export const singleMember: Scenario<Context> = {
         await client.kv.get("reconnect");
       },
       changes: {
-        quorate_max_feature_version: "up",
-        quorate_cluster_feature_version: "up",
         quorate_memory_budget_bytes: 2 ** 30,
         quorate_memory_pools_limit_bytes: "up",
         etcd_server_quota_backend_bytes: (bytes) => bytes === 1e9,

@@ -9,7 +9,7 @@ import { ByteWriter } from "../../../server/peers/byte-buffer.ts";
 import { FramedSocket, type FrameKind, frameKinds } from "../../../server/peers/framed-socket.ts";
 import { encodeHello } from "../../../server/peers/hello.ts";
 import { writeRequest } from "../../../server/peers/message-codec.ts";
-import { unversioned } from "../../../server/peers/peer-versions.ts";
+import { acceptedVersions } from "../../support/peer-versions.ts";
 import { waitFor } from "../../support/wait.ts";
 import { openEnd } from "./end.ts";
 
@@ -30,7 +30,7 @@ function dialWith(url: string, frames: Buffer): Socket {
   const socket = connect(Number(new URL(url).port), "127.0.0.1");
   socket.write(
     Buffer.concat([
-      Buffer.from(encodeHello({ purpose: "stream", ...ids, peerUrls: [], versions: unversioned })),
+      Buffer.from(encodeHello({ purpose: "stream", ...ids, peerUrls: [], versions: acceptedVersions })),
       frames,
     ]),
   );

@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { decodeHello, encodeHello, type Hello } from "../../../server/peers/hello.ts";
 import { movedPeerUrls } from "../../../server/peers/moved-peers.ts";
+import { acceptedVersions } from "../../support/peer-versions.ts";
 
 const [old, moved] = ["http://10.0.0.1:2380", "http://10.0.0.9:2380"];
 
@@ -24,7 +25,7 @@ for (const [title, registered, advertised, source, expected] of cases)
 
 test("the handshake carries the advertised URLs, if there are any", () => {
   const ids = { clusterId: 1n, from: 2n, to: 3n, directoryId: 4n, historyId: 5n };
-  const hello: Hello = { purpose: "stream", ...ids, peerUrls: [old], versions: { min: 1, max: 3, current: 3 } };
+  const hello: Hello = { purpose: "stream", ...ids, peerUrls: [old], versions: acceptedVersions };
   for (const one of [hello, { ...hello, advertisedUrls: [moved] }])
     assert.deepEqual(decodeHello(encodeHello(one)), one);
 });

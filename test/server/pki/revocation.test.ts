@@ -236,17 +236,6 @@ test("an evicted connection starts no request, and a member replaces its revoked
   assert.match(cluster.log.join("\n"), /revoked client certificates.*"audit":"certificate.revoke","commonName":"root"/);
 });
 
-test("a cluster with members that would ignore a revocation rejects it, and the name of a deleted user", async () => {
-  await using cluster = new ManagedCluster();
-  const founder = await cluster.start(await cluster.define("init", "--max-feature-version=3"));
-  const tls = await issue(founder, "create", "shop");
-  const unavailable = /requires a higher cluster feature version/;
-  assert.match(await failureOf(founder, "app", "revoke", "shop"), unavailable);
-  assert.match(await failureOf(founder, "cert", "revoke", serialOf(tls)), unavailable);
-  await asRoot(founder, "app", "delete", "shop");
-  assert.match(await failureOf(founder, "user", "add", "shop", "--no-password"), unavailable);
-});
-
 test("the stored revocations are limited, and dropping one revives no certificate", async () => {
   await using cluster = new ManagedCluster();
   const { founder } = await cluster.init();

@@ -9,11 +9,11 @@ import type { ConnectionOptions } from "node:tls";
 import { putSetting } from "../../../server/core/replica/membership/records.ts";
 import { dial } from "../../../server/peers/dial.ts";
 import type { HelloPurpose } from "../../../server/peers/hello.ts";
-import { unversioned } from "../../../server/peers/peer-versions.ts";
 import { formatJoinToken, parseJoinToken } from "../../../server/pki/join-token.ts";
 import { caHashOf } from "../../../server/pki/pki-dir.ts";
 import { signLeaf } from "../../../server/pki/x509.ts";
 import { dayMs, generateKeys, keyPem } from "../../../server/transport/tls/x509-library.ts";
+import { acceptedVersions } from "../../support/peer-versions.ts";
 import { waitFor } from "../../support/wait.ts";
 import { runInProcess } from "../../tools/cli/run-program.ts";
 import { asRoot, ManagedCluster, mustRunCli, type Node } from "./managed-cluster.ts";
@@ -33,7 +33,7 @@ async function handshake(cluster: ManagedCluster, node: Node, tls: ConnectionOpt
     directoryId: 0n,
     historyId: 0n,
     peerUrls: [],
-    versions: unversioned,
+    versions: acceptedVersions,
   };
   const options = { clock: cluster.clock, timeoutMs: 30_000, tls: async () => ({ ...tls, rejectUnauthorized: false }) };
   const { socket, response } = await dial(node.peerUrl, hello, options);

@@ -12,6 +12,8 @@ import { readAttributions } from "../../../tools/diagnostics/attribution.ts";
 import type { Attribution, KeyHistory } from "../../../tools/diagnostics/history-types.ts";
 import { explain, translate } from "../../../tools/diagnostics/index.ts";
 import type { RangeHistory } from "../../../tools/diagnostics/range-history.ts";
+import { clientOptions, root, startFixtureMember } from "../../robustness/upgrade/fixture.ts";
+import { unpackSchema1 } from "../../robustness/upgrade/schema-1.ts";
 import { fill } from "../../support/fill.ts";
 import { iterations } from "../../support/iterations.ts";
 import { type MemberSpec, memberFlags, planMembers } from "../../support/members.ts";
@@ -57,7 +59,6 @@ const revisionAt = async (client: Client, timeMs: number): Promise<bigint> =>
 test("a cluster with auth attributes revisions", async (t) => {
   const specs = await planMembers(tempDir(t), 3);
   const members = await Promise.all(specs.map((spec, i) => start(t, spec, i === 2 ? yearMs : 0)));
-  await waitFor("feature version 3", () => members.every(({ replica }) => replica.machine.featureVersion >= 3));
   const urls = specs.map(({ clientUrl }) => clientUrl) as [string, string, string];
   const open = async (username: string, endpoints = urls[0]): Promise<Client> => {
     const client = await connect({ endpoints, requestTimeout: "5m", credentials: { username, password: "pw" } });
@@ -201,18 +202,16 @@ test("a cluster with auth attributes revisions", async (t) => {
   );
 });
 
-test("a cluster at feature version 2 records nothing, and starts recording when the version rises", async (t) => {
-  const [spec] = await planMembers(tempDir(t), 1);
-  for (const more of [["--max-feature-version=2"], []]) {
-    await using member = await start(t, spec, 0, more);
-    await using client = await connect({ endpoints: member.clientUrls });
-    await client.kv.put("k", "v");
-  }
-  await start(t, spec);
-  const { versions }: KeyHistory = JSON.parse(await cli(spec.clientUrl, "k"));
+test("revisions from before feature version 3 have no attribution, and later ones do", async (t) => {
+  const member = await unpackSchema1(tempDir(t));
+  await using _server = await startFixtureMember(member, { args: ["--auto-compaction-retention=0"] });
+  await using client = await connect(clientOptions(member));
+  await client.kv.put("app/last", "v");
+  const login = `--user=${root.username}:${root.password}`;
+  const { versions }: KeyHistory = JSON.parse(await cli(member.clientUrl, "app/last", login));
   assert.deepEqual(
-    versions.map(({ attribution }) => attribution && Object.keys(attribution)),
-    [["time", "address", "cause"], undefined],
+    versions.map(({ attribution }) => attribution && Object.keys(attribution).sort()),
+    [["address", "cause", "time", "user"], undefined],
   );
 });
 

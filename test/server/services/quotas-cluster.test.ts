@@ -1,4 +1,4 @@
-// Prefix quotas and `top` in a cluster of real members, at feature version 2, and against etcd.
+// Prefix quotas and `top` in a cluster of real members and against etcd.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { HistoryDefinition } from "../../../proto/gen/quoratepb/history.ts";
@@ -43,7 +43,6 @@ test("all members enforce a quota on a large prefix, also after a restart and a 
   try {
     const url = specs[0].clientUrl;
     await using client = await connect({ endpoints: url, requestTimeout: "60s" });
-    await waitFor("feature version 3", () => members.every(({ replica }) => replica.machine.featureVersion >= 3));
     await Promise.all([0, 1, 2, 3].map((part) => fill(client, `big/${part}/`, keys / 4)));
 
     // No member is asked to count, as if the one that received the request had failed.
@@ -106,15 +105,6 @@ test("all members enforce a quota on a large prefix, also after a restart and a 
   } finally {
     await Promise.all(members.map((member) => member.close()));
   }
-});
-
-test("a cluster at feature version 2 rejects quotas and rate limits, and top works", async (t) => {
-  await using member = await startLocalMember(tempDir(t), undefined, ["--max-feature-version=2"]);
-  const url = member.clientUrls[0]!;
-  for (const args of ["quota set a/ --max-keys=1", "rate-limit set a --requests-per-second=1"])
-    assert.match((await run(url, args)).stderr, /requires a higher cluster feature version/);
-  await run(url, "put a/b c");
-  assert.deepEqual((await json(url, "top")).prefixes, [{ prefix: "a/", keys: 1, bytes: 4 }]);
 });
 
 test("a proxy with a namespace does not reveal the keys outside it", async (t) => {

@@ -4,9 +4,6 @@ import { shellQuote } from "../../../server/lib/shell-quote.ts";
 import type { ClusterReport, MemberReport } from "../cluster-report.ts";
 import { isRunning, nameOf } from "./check-context.ts";
 
-/** The feature version that added join tokens and `--join`. */
-const joinFeatureVersion = 3;
-
 export const endpointsFlag = (urls: readonly (string | undefined)[]): string =>
   `--endpoints=${shellQuote(urls.join(","))}`;
 
@@ -73,7 +70,8 @@ export function replacementOf(
   const remaining = report.members.filter((voter) => voter !== member && !voter.isLearner);
   const keepsQuorum = remaining.filter((voter) => isRunning(report, voter)).length > remaining.length / 2;
   if (others.length === 0 || !keepsQuorum) return undefined;
-  const canJoin = others.every(({ metrics }) => (metrics?.featureVersions?.current ?? 0) >= joinFeatureVersion);
+  // etcd has no feature versions, and no `--join`.
+  const canJoin = others.every(({ metrics }) => metrics?.featureVersions !== undefined);
   const add = `member add ${shellQuote(nameOf(member))} --learner --peer-urls=${shellQuote(member.peerUrls.join(","))}`;
   const steps = [`member remove ${member.id}`, afterRemoval, canJoin ? "token create" : add];
   return {

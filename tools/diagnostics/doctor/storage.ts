@@ -114,7 +114,8 @@ export function checkSpace({ report }: CheckContext): readonly Finding[] {
   const { historyEvents, earlyCompactions = 0 } = fullest.metrics ?? {};
   const isCompacted = compact === undefined || historyEvents === 0 || earlyCompactions > 0;
   if (isCompacted && quotaBytes > 0 && dbSizeInUseBytes > quotaBytes * warningShare) {
-    const hasTop = (fullest.metrics?.featureVersions?.supported ?? 0) >= 3;
+    // etcd has no feature versions, and does not serve `top`.
+    const hasTop = fullest.metrics?.featureVersions !== undefined;
     return [finding(level, "space.live", values, hasTop ? clusterCommand(report, "top") : undefined)];
   }
   const reclaim = inSequence(compact, defragCommand(members));

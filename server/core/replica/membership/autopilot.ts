@@ -8,7 +8,6 @@ import { systemUser } from "../../state/auth/auth-command.ts";
 import type { Member } from "../../state/cluster/member-codec.ts";
 import type { MembershipCommand } from "../../state/command.ts";
 import { StateError } from "../../state/errors.ts";
-import { requiredFeatureVersions } from "../../state/feature-version.ts";
 import { ReplicaError } from "../errors.ts";
 import type { Replica } from "../replica.ts";
 import type { Transport } from "../transport.ts";
@@ -117,7 +116,6 @@ export class Autopilot {
     const { replica, transport, intervalMs, electionTimeoutMs, logger, onFailed } = this.#options;
     const { machine, roleState } = replica;
     if (roleState.role !== "leader" || machine.appliedTerm !== roleState.term) return;
-    if (machine.featureVersion < requiredFeatureVersions.setting) return;
     const ids = [...machine.members.list().map(({ id }) => id), ...this.#records().map(memberIdOfSetting)];
     const unreachable = ids.filter((id) => id !== replica.memberId && transport.connectedMs(id) === undefined);
     this.#unreachableMs = new Map(unreachable.map((id) => [id, this.unreachableMs(id) + intervalMs]));

@@ -5,7 +5,6 @@ import type { Logger } from "../../../lib/logger.ts";
 import type { Member } from "../../state/cluster/member-codec.ts";
 import { credentialDigest } from "../../state/cluster/member-id.ts";
 import { StateError } from "../../state/errors.ts";
-import { requiredFeatureVersions } from "../../state/feature-version.ts";
 import { ReplicaError } from "../errors.ts";
 import type { Replica } from "../replica.ts";
 import type { Autopilot } from "./autopilot.ts";
@@ -136,10 +135,6 @@ export class JoinHandler {
     const { memberId, peerUrls } = request;
     if (request.kind === "join" && request.isMoveCheck) return this.#checkMove(request);
     if (members.wasRemoved(memberId)) return { kind: "id-unavailable" };
-    if (featureVersion < requiredFeatureVersions.setting)
-      return wait(
-        `the cluster is at feature version ${featureVersion}; upgrade all members and remove --max-feature-version`,
-      );
     if (featureVersion > request.maxFeatureVersion)
       return rejected(`the cluster is at feature version ${featureVersion}, which this member does not accept`);
     const denial = this.#authenticate(request);

@@ -50,7 +50,7 @@ export class Admission {
   check(command: Command, sizeBytes: number): void {
     const { maxRequestBytes, backlog, wal, isDiskFull, health } = this.#options;
     // The applied version is enough: the entry that raised it is committed, so it precedes this command in the log.
-    if (requiredFeatureVersions[command.kind] > this.#options.featureVersion())
+    if ((requiredFeatureVersions[command.kind] ?? 0) > this.#options.featureVersion())
       throw new ReplicaError("feature-unavailable");
     if (sizeBytes > maxRequestBytes) throw new ReplicaError("too-large");
     // An unhealthy member must still be able to raise and clear its alarm.

@@ -58,7 +58,7 @@ export class RevisionLog {
   readonly #backend: Backend;
   readonly #store: { readonly currentRevision: number; readonly compactRevision: number };
   #clock: ClockState = { timeMs: 0, behindSinceMs: 0, corrections: [] };
-  /** Undefined until the first stamped revision, so a cluster below feature version 3 writes no rows. */
+  /** Undefined until the first stamped revision, so replaying entries from before feature version 3 writes no rows. */
   #head: RevisionBlockWriter | undefined;
   #isDirty = false;
   /** The last block that was decoded. Lookups of nearby revisions are the common case. */
@@ -94,7 +94,7 @@ export class RevisionLog {
 
   /**
    * Records a new revision.
-   * @param stamp Undefined if the proposer had not applied feature version 3 yet. The previous time is then repeated.
+   * @param stamp Undefined if the proposer was at a feature version below 3. The previous time is then repeated.
    */
   append(revision: number, cause: RevisionCause, user: ByteString, stamp: ProposalStamp | undefined): void {
     if (stamp === undefined && this.#head === undefined) return;

@@ -10,7 +10,6 @@ async function start(size: number) {
   const world = await World.start(size);
   const { replica, core } = world.leader as WorldMember;
   for (const member of world.members) await world.value(member.publish());
-  await world.value(replica.proposeInternal({ kind: "feature-version", version: 3 }, ""));
   core.transport.buildOf = () => "same";
   let lastId = 0n;
   const handler = new RepairHandler({

@@ -65,7 +65,6 @@ test("a distant learner is promoted while writes continue", async () => {
   const electionTimeoutMs = 3000;
   const { world, leader } = await start(1, { electionTimeoutMs });
   const { replica, transport } = leader.core;
-  await world.value(replica.proposeInternal({ kind: "feature-version", version: 3 }, systemUser));
   const learner = world.createMember(2n, { electionTimeoutMs });
   const member = {
     id: 2n,

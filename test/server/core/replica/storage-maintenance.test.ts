@@ -97,8 +97,8 @@ test("with defaults, overwrites and queue traffic of many times the quota see no
   await (await nextLeadership).resign();
 });
 
-test("early compaction keeps recent history, and works with auth at feature version 2", async () => {
-  await using cluster = await LocalCluster.start(1, [smallQuota, "--max-feature-version=2"]);
+test("early compaction keeps recent history, and works with auth", async () => {
+  await using cluster = await LocalCluster.start(1, [smallQuota]);
   await using client = await cluster.connectAsRoot();
   const { mvcc } = cluster.members[0]!.replica.machine;
   for (let i = 0; i < 150; i++) {
@@ -185,7 +185,7 @@ test("history expires on a member that restarts more often than the retention pe
 });
 
 test("members defragment one at a time, never as leader, and not while a member is down", async (t) => {
-  await using cluster = await LocalCluster.start(3, ["--max-feature-version=2"]);
+  await using cluster = await LocalCluster.start(3);
   await using client = await open(cluster);
   const large = "x".repeat(mebibyte);
   for (let i = 0; i < 34; i++) await client.kv.put(`large/${i}`, large);

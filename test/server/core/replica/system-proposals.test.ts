@@ -3,12 +3,10 @@ import { test } from "node:test";
 import { type Principal, systemUser } from "../../../../server/core/state/auth/auth-command.ts";
 import { proposeAuthCommands } from "../../../../server/pki/sidecar-user.ts";
 import { LocalCluster } from "../../../support/local-cluster.ts";
-import { waitFor } from "../../../support/wait.ts";
 
 test("enabling auth rejects the proposals of clients in flight, but not the member's own", async () => {
   await using cluster = await LocalCluster.start(1);
   const { replica } = cluster.members[0]!;
-  await waitFor("the cluster has settings", () => replica.machine.featureVersion >= 3);
   await proposeAuthCommands(replica, [
     { kind: "role-add", name: "root" },
     { kind: "user-add", name: "root", passwordHash: "", hasNoPassword: true },

@@ -337,7 +337,7 @@ test("invalid flags are all reported with status 2; help and version exit with s
   assert.equal(version.status, 0);
   assert.match(
     version.stdout.toString(),
-    /^Quorate Version: \d+\.\d+\.\d+\S*\netcd Version: 3\.4\.5\nGit SHA: \S+\nFeature Versions: 1 to \d+\nStorage Schema Version: \d+\nNode\.js Version: v\d+\S+\nOS\/Arch: \w+\/\w+\n$/,
+    /^Quorate Version: \d+\.\d+\.\d+\S*\netcd Version: 3\.4\.5\nGit SHA: \S+\nFeature Versions: \d+ to \d+\nStorage Schema Version: \d+\nNode\.js Version: v\d+\S+\nOS\/Arch: \w+\/\w+\n$/,
   );
 });
 
