@@ -96,7 +96,7 @@ export class Placement {
 
   /**
    * Returns `undefined` while a candidate has another pattern or does not take part, as during a deploy. A handover to it
-   * could lose slots: a change of the pattern discards the missed ones, and an older SDK does not catch up.
+   * could lose slots: a change of the pattern discards the missed ones, and a candidate that is no schedule runs none.
    */
   #owner(): Candidate | undefined {
     const candidates = [...this.#candidates.entries.values()].sort((a, b) => (a.leaseId < b.leaseId ? -1 : 1));

@@ -2,7 +2,7 @@
 // key gives the right to run a task, so members with different views lose time, but never safety.
 
 import { createHash } from "node:crypto";
-import type { Entry, ShardState } from "./layout.ts";
+import type { ShardState } from "./layout.ts";
 
 export interface Assignment {
   /** How many shards the member should own. */
@@ -19,9 +19,14 @@ export interface Assignment {
 export const rankOf = (name: string, member: string): string =>
   createHash("sha256").update(`${name}/${member}`).digest("hex").slice(0, 16);
 
-type Candidate = Pick<Entry, "rank" | "createRevision"> & { readonly count: number };
+interface Candidate {
+  readonly member: string;
+  readonly rank: string;
+}
 
-const byRank = (a: Candidate, b: Candidate): number => Number(a.rank! > b.rank!) - Number(a.rank! < b.rank!);
+const compareText = (a: string, b: string): number => Number(a > b) - Number(a < b);
+/** Ties go by the member, because the views of two members may list the keys in different orders. */
+const byRank = (a: Candidate, b: Candidate): number => compareText(a.rank, b.rank) || compareText(a.member, b.member);
 
 /**
  * Claims and releases that follow an assignment do not change the rest of it, so members whose views lag by a few
@@ -44,12 +49,9 @@ export function assign(
   const unblocked = [...members].filter(([, { isBlocked }]) => !isBlocked);
   const eligible = unblocked.length > 0 ? unblocked : [...members];
   const base = Math.floor(ids.size / eligible.length);
-  // Members without a rank use this order. While one takes part, all must, or each could leave a shard to the other.
-  const byRemainderAndAge = (a: Candidate, b: Candidate): number =>
-    Number(b.count > base) - Number(a.count > base) || Number(b.createRevision - a.createRevision);
   const shares = eligible
-    .map(([member, { rank, createRevision }]) => ({ member, rank, createRevision, count: counts.get(member) ?? 0 }))
-    .sort(eligible.every(([, { rank }]) => rank !== undefined) ? byRank : byRemainderAndAge)
+    .map(([member, { rank }]) => ({ member, rank, count: counts.get(member) ?? 0 }))
+    .sort(byRank)
     .map(({ member, count }, index) => {
       const quota = index < ids.size % eligible.length ? base + 1 : base;
       return { member, quota, excess: count - quota, claims: free.splice(0, Math.max(0, quota - count)) };

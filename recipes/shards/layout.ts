@@ -40,8 +40,8 @@ export function checkId(id: string): void {
 export interface Entry extends Pick<KeyValue, "value" | "leaseId" | "createRevision" | "modRevision"> {
   readonly member: string | undefined;
   readonly address: string | undefined;
-  /** Of a member: its place in the order for the remainder. Members of an older SDK have none. */
-  readonly rank: string | undefined;
+  /** Of a member: its place in the order for the remainder. */
+  readonly rank: string;
   /** Of an owner: how many tasks have failed in a row. */
   readonly failures: number;
   /** Of a member: the shards whose tasks ignore their signals. */
@@ -64,7 +64,7 @@ export function toEntry({ value, leaseId, createRevision, modRevision }: KeyValu
     modRevision,
     member: typeof member === "string" ? member : undefined,
     address: typeof address === "string" ? address : undefined,
-    rank: typeof rank === "string" ? rank : undefined,
+    rank: typeof rank === "string" ? rank : "",
     failures: typeof failures === "number" ? failures : 0,
     stuck: Array.isArray(stuck) ? stuck.map(String) : [],
     isSending: isSending === true,

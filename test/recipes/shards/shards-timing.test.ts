@@ -18,19 +18,18 @@ import { simulate } from "../../support/simulation.ts";
 import { sleep, waitFor } from "../../support/wait.ts";
 import { serveShard, sharesOf, untilAborted } from "../support.ts";
 
-/** The keys of one name. A member with the rank `undefined` runs an SDK that does not rank the members. */
+/** The keys of one name. */
 class Model {
   readonly ids: Set<string>;
   readonly members = new Map<string, Entry>();
   readonly owners = new Map<string, Entry>();
-  #revision = 0n;
 
   constructor(count: number) {
     this.ids = new Set(Array.from({ length: count }, (_, id) => String(id)));
   }
 
-  join(member: string, rank: string | undefined): void {
-    this.members.set(member, { member, rank, createRevision: ++this.#revision } as Entry);
+  join(member: string, rank: string): void {
+    this.members.set(member, { member, rank } as Entry);
   }
 
   leave(member: string): void {
@@ -51,11 +50,12 @@ class Model {
 
   /** Lets the members act in the order of `picks` until none has anything to do. Returns how many tasks were stopped. */
   settle(picks: Iterator<number>): number {
-    const unranked = new Map([...this.members].map(([name, entry]) => [name, { ...entry, rank: undefined }]));
+    // Views may list the members in different orders.
+    const reversed = { ...this, members: new Map([...this.members].reverse()) };
     for (let moves = 0; ;) {
-      const plans = [...this.members].map(([name, { rank }]) => ({
+      const plans = [...this.members.keys()].map((name, index) => ({
         name,
-        ...assign(rank === undefined ? { ...this, members: unranked } : this, name),
+        ...assign(index % 2 === 0 ? this : reversed, name),
       }));
       const claims = plans.flatMap((plan) => plan.claims);
       assert.deepEqual(claims.toSorted(), [...this.ids].filter((id) => !this.owners.has(id)).sort());
@@ -71,9 +71,9 @@ class Model {
 
 const picks = fc.iterator(fc.nat(), { minLength: Number.POSITIVE_INFINITY });
 
-test("from any state, and with members of an older SDK, the shares become even and every free shard has one claim", async () => {
+test("from any state, and with equal ranks, the shares become even and every free shard has one claim", async () => {
   const owners = fc.array(fc.integer({ min: -1, max: 5 }), { maxLength: 40, size: "max" });
-  const ranks = fc.array(fc.option(fc.string(), { nil: undefined }), { minLength: 1, maxLength: 6 });
+  const ranks = fc.array(fc.oneof(fc.string(), fc.constant("")), { minLength: 1, maxLength: 6 });
   const property = fc.property(ranks, owners, picks, (ranks, owners, picks) => {
     const model = new Model(owners.length);
     for (const [index, rank] of ranks.entries()) model.join(`m${index}`, rank);
