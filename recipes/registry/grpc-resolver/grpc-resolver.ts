@@ -1,9 +1,7 @@
 // A name resolver for @grpc/grpc-js: `new SomeClient("quorate:///billing", ...)`. The caller passes in the module,
 // because the resolver must be registered with the same copy of grpc-js that creates the channels.
-//
-// The resolver API of grpc-js is experimental and changed in 1.14: the listener used to be an object with two methods
-// and is now a function that takes a result or an error. Both forms are supported.
 
+import { InvalidArgumentError } from "../../../sdk/index.ts";
 import type { Timer } from "../../../sdk/internal/clock.ts";
 import { sharedState } from "../../../sdk/internal/copies.ts";
 import { checkOptions } from "../../../sdk/internal/options.ts";
@@ -29,27 +27,12 @@ interface GrpcEndpoint {
 
 type StatusOr<T> = { readonly ok: true; readonly value: T } | { readonly ok: false; readonly error: GrpcStatus };
 
-/** The resolver listener of grpc-js 1.13 and earlier. */
-interface ListenerObject {
-  onSuccessfulResolution(
-    endpoints: GrpcEndpoint[],
-    serviceConfig: unknown,
-    serviceConfigError: null,
-    configSelector: null,
-    attributes: object,
-  ): void;
-  onError(error: GrpcStatus): void;
-}
-
-/** The resolver listener of grpc-js 1.14 and later. */
-type ListenerFunction = (
+type Listener = (
   endpoints: StatusOr<GrpcEndpoint[]>,
   attributes: object,
   serviceConfig: StatusOr<unknown>,
   resolutionNote: string,
 ) => boolean;
-
-type Listener = ListenerObject | ListenerFunction;
 
 interface ChannelOptions {
   readonly "grpc.service_config"?: string;
@@ -112,8 +95,9 @@ const bindings = sharedState(
  * not accept as lost capacity. With the `pick_first` policy, the channel receives all instances, and the first zone in
  * its list is drawn by share.
  *
- * @param grpc The `@grpc/grpc-js` module.
+ * @param grpc The `@grpc/grpc-js` module, version 1.14 or later.
  * @returns A `Disposable` that unregisters the registry for channels created afterwards.
+ * @throws {InvalidArgumentError} If grpc-js is older than 1.14.
  * @experimental
  *
  * @example
@@ -139,6 +123,12 @@ export function registerGrpcResolver(
   readListOptions(options);
   const { scheme = "quorate", authority = "" } = options;
   const { experimental } = grpc;
+  // grpc-js does not export its version. This function was added with the listener interface that the resolver calls.
+  if (!("statusOrFromValue" in experimental)) {
+    throw new InvalidArgumentError(
+      "failed to register the gRPC resolver: this copy of @grpc/grpc-js is older than 1.14. Upgrade it to 1.14 or later.",
+    );
+  }
   registerIntentPolicy(experimental);
   const schemes = bindings.get(experimental) ?? new Map<string, Map<string, Binding>>();
   const authorities = schemes.get(scheme) ?? new Map<string, Binding>();
@@ -306,17 +296,13 @@ class ChannelResolver {
 
   #send(endpoints: GrpcEndpoint[], given: object): void {
     const serviceConfig = this.#withIntents(given);
-    if (typeof this.#listener === "function") {
-      this.#listener({ ok: true, value: endpoints }, {}, { ok: true, value: serviceConfig }, "");
-    } else this.#listener.onSuccessfulResolution(endpoints, serviceConfig, null, null, {});
+    this.#listener({ ok: true, value: endpoints }, {}, { ok: true, value: serviceConfig }, "");
   }
 
   #fail(details: string, serviceConfig: object): void {
     const metadata = new this.#grpc.Metadata() as GrpcMetadata;
     const error: GrpcStatus = { code: grpcStatus.unavailable, details, metadata };
-    if (typeof this.#listener === "function") {
-      this.#listener({ ok: false, error }, {}, { ok: true, value: this.#withIntents(serviceConfig) }, details);
-    } else this.#listener.onError(error);
+    this.#listener({ ok: false, error }, {}, { ok: true, value: this.#withIntents(serviceConfig) }, details);
   }
 }
 

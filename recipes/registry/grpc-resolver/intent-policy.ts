@@ -1,5 +1,5 @@
 // A load-balancing policy of grpc-js that wraps the channel's own, and adds to each call the intent of the instance that
-// was picked for it. A name resolver alone sees no calls. Arguments that differ between versions are passed through.
+// was picked for it. A name resolver alone sees no calls. Arguments that it does not use are passed through.
 
 import type { GrpcMetadata } from "../calls/grpc-pool.ts";
 import { intentHeader } from "../calls/intended-instance.ts";

@@ -1,4 +1,4 @@
-// Tests of the grpc-js resolver with real channels, and with both listener forms.
+// Tests of the grpc-js resolver with real channels, and with a fake listener.
 import assert from "node:assert/strict";
 import { after, test } from "node:test";
 import * as grpc from "@grpc/grpc-js";
@@ -304,7 +304,7 @@ eachTarget((world) => {
     await registration.close();
   });
 
-  test("both listener forms receive lists and errors, and nothing after destroy", async () => {
+  test("the listener receives lists and errors, and nothing after destroy", async () => {
     const client = await world.connect();
     const service = `${world.prefix()}svc`;
     interface GrpcResolver {
@@ -328,14 +328,7 @@ eachTarget((world) => {
       loadBalancingConfig: [{ quorate_intent: { children: [{ round_robin: {} }] } }],
       methodConfig: [],
     });
-    const asObject = {
-      onSuccessfulResolution: (endpoints: unknown, config: unknown, error: unknown, selector: unknown) => {
-        assert.deepEqual([brief(config), error, selector], [expectedConfig, null, null]);
-        told.push(brief(endpoints));
-      },
-      onError: ({ code }: { code: number }) => told.push(`error ${code}`),
-    };
-    const asFunction = (
+    const listener = (
       result: { ok: boolean; value?: unknown; error?: { code: number } },
       _: unknown,
       config: unknown,
@@ -345,31 +338,40 @@ eachTarget((world) => {
       return true;
     };
     const registration = await registry.register({ service, address: "10.0.0.1", port: 80 });
-    for (const listener of [asObject, asFunction]) {
-      const resolver = new ResolverOf!({ path: `/${service}` }, listener);
-      resolver.updateResolution();
-      assert.equal(told.length, 0, "never from within");
-      await waitFor("the first list", () => told.length === 1);
-      resolver.updateResolution();
-      // A metadata change does not concern the channel.
-      await registration.update({ metadata: told.length });
-      const unix = await registry.register({ service, address: "unix:/run/x.sock" });
-      await waitFor("the new one", () => told.length === 2);
-      await unix.close();
-      await waitFor("one again", () => told.length === 3);
-      await registration.drain();
-      await waitFor("the end", () => told.length === 5);
-      const one = brief([{ addresses: [{ host: "10.0.0.1", port: 80 }] }]);
-      const two = brief([{ addresses: [{ host: "10.0.0.1", port: 80 }] }, { addresses: [{ path: "/run/x.sock" }] }]);
-      assert.deepEqual(told.splice(0), [one, two, one, "[]", `error ${grpc.status.UNAVAILABLE}`]);
-      resolver.destroy();
-      await registration.resume();
-      const again = new ResolverOf!({ path: service }, listener);
-      again.updateResolution();
-      again.destroy();
-      await client.kv.get("any");
-      assert.deepEqual(told, []);
-    }
+    const resolver = new ResolverOf!({ path: `/${service}` }, listener);
+    resolver.updateResolution();
+    assert.equal(told.length, 0, "never from within");
+    await waitFor("the first list", () => told.length === 1);
+    resolver.updateResolution();
+    // A metadata change does not concern the channel.
+    await registration.update({ metadata: told.length });
+    const unix = await registry.register({ service, address: "unix:/run/x.sock" });
+    await waitFor("the new one", () => told.length === 2);
+    await unix.close();
+    await waitFor("one again", () => told.length === 3);
+    await registration.drain();
+    await waitFor("the end", () => told.length === 5);
+    const one = brief([{ addresses: [{ host: "10.0.0.1", port: 80 }] }]);
+    const two = brief([{ addresses: [{ host: "10.0.0.1", port: 80 }] }, { addresses: [{ path: "/run/x.sock" }] }]);
+    assert.deepEqual(told.splice(0), [one, two, one, "[]", `error ${grpc.status.UNAVAILABLE}`]);
+    resolver.destroy();
+    await registration.resume();
+    const again = new ResolverOf!({ path: service }, listener);
+    again.updateResolution();
+    again.destroy();
+    await client.kv.get("any");
+    assert.deepEqual(told, []);
     await registration.close();
+  });
+
+  test("a grpc-js without the listener interface of 1.14 is rejected before anything is registered", async () => {
+    const registry = new Registry(await world.connect());
+    const { statusOrFromValue: _value, statusOrFromError: _error, ...older } = grpc.experimental;
+    const register = (): never => assert.fail("registered");
+    const experimental = { ...older, registerResolver: register, registerLoadBalancerType: register };
+    assert.throws(() => registerGrpcResolver({ experimental, Metadata: grpc.Metadata }, registry), {
+      code: "INVALID_ARGUMENT",
+      message: /@grpc\/grpc-js is older than 1\.14\. Upgrade it/,
+    });
   });
 });

@@ -154,12 +154,8 @@ eachTarget((world) => {
       { experimental: { ...grpc.experimental, registerResolver }, Metadata: grpc.Metadata },
       registry,
     );
-    const resolver = new ResolverOf!(
-      { path: service },
-      {
-        onSuccessfulResolution: (endpoints: unknown) => told.push(JSON.stringify(endpoints)),
-        onError: ({ details }: { readonly details: string }) => told.push(details),
-      },
+    const resolver = new ResolverOf!({ path: service }, (result: { readonly value?: unknown }) =>
+      told.push(JSON.stringify(result.value ?? result)),
     );
     resolver.updateResolution();
     await waitFor("it is told", () => told.length === 1);
