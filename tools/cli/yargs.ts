@@ -1,16 +1,6 @@
 // Configures yargs to parse command lines the way etcd and etcdctl do, and to render help from the same declarations.
 import yargs, { type Argv, type ParserConfigurationOptions } from "yargs";
-
-/** The part of a flag's declaration that parsing and help need. */
-export interface FlagDeclaration {
-  readonly name: string;
-  readonly type: string;
-  /** The default in command-line syntax. */
-  readonly default: string;
-  readonly help: string;
-  /** One-letter alias, used with a single dash. */
-  readonly short?: string;
-}
+import type { Flag } from "./flag.ts";
 
 /**
  * `pflag` is etcdctl's syntax: `-wjson` attaches a value to a short flag, a value may look like a flag, and parsing stops at
@@ -57,11 +47,7 @@ export const createYargs = (): Argv =>
   yargs([]).scriptName("quorate").locale("en").wrap(helpColumns).help(false).version(false).exitProcess(false);
 
 /** Parses `args`. Values are returned exactly as given; callers convert and validate them by type. */
-export function parseArguments(
-  args: readonly string[],
-  flags: readonly FlagDeclaration[],
-  syntax: Syntax,
-): ParsedArguments {
+export function parseArguments(args: readonly string[], flags: readonly Flag[], syntax: Syntax): ParsedArguments {
   const parser = createYargs().parserConfiguration(configuration);
   // Booleans are strings too: yargs would read `--client-cert-auth=1` as false. `nargs` preserves quotes in values.
   for (const { name, short } of flags) parser.option(name, { type: "string", nargs: 1, alias: short ?? [] });
@@ -79,7 +65,7 @@ export function parseArguments(
  * Rewrites the forms that yargs cannot express: a boolean without a value gets `true`, and `-wjson` is split. Also removes
  * invalid flags, because yargs accepts some of them (`-1`, `--_`) and reports only one missing value.
  */
-function normalize(args: readonly string[], flags: readonly FlagDeclaration[], syntax: Syntax) {
+function normalize(args: readonly string[], flags: readonly Flag[], syntax: Syntax) {
   const words: string[] = [];
   const errors: ArgumentError[] = [];
   const rest = [...args];
@@ -106,7 +92,7 @@ function normalize(args: readonly string[], flags: readonly FlagDeclaration[], s
 }
 
 /** Adds `flags` to the help of `parser`, under the heading `group`. */
-export function addFlagHelp(parser: Argv, flags: readonly FlagDeclaration[], group: string): Argv {
+export function addFlagHelp(parser: Argv, flags: readonly Flag[], group: string): Argv {
   for (const { name, type, default: preset, help, short } of flags) {
     parser.option(name, {
       group,

@@ -1,13 +1,5 @@
-// Declarations of client commands and their flags. Parsing, help, completion and the CLI reference are derived from them.
-import type { FlagDeclaration } from "../yargs.ts";
-
-export type ClientFlagType = "string" | "boolean" | "integer" | "size" | "duration" | "list";
-
-export interface ClientFlag extends FlagDeclaration {
-  readonly type: ClientFlagType;
-  /** The flag is accepted and completed, but described elsewhere. */
-  readonly isHidden?: boolean;
-}
+// Declarations of client commands. Parsing, help, completion and the CLI reference are derived from them.
+import type { Flag } from "../flag.ts";
 
 export interface CommandDescription {
   /** The command's words, such as `lease grant`. */
@@ -18,7 +10,7 @@ export interface CommandDescription {
   readonly summary: string;
   /** Additional help text. */
   readonly details?: string;
-  readonly flags?: readonly ClientFlag[];
+  readonly flags?: readonly Flag[];
   /** The command accepts neither the global flags nor their environment variables, like etcd's proxies. */
   readonly isStandalone?: true;
   /** The command, its flags and its output may change in a minor release; see docs/compatibility.md. */
@@ -53,23 +45,3 @@ export async function nextWords(table: CommandTable, words: readonly string[]): 
     .filter((parts) => parts.length > words.length && words.every((word, index) => parts[index] === word))
     .map((parts) => parts[words.length]!);
 }
-
-const flagOfType =
-  (type: ClientFlagType, zero: string) =>
-  (name: string, help: string, preset = zero, short?: string): ClientFlag => ({
-    name,
-    type,
-    default: preset,
-    help,
-    ...(short === undefined ? {} : { short }),
-  });
-
-/** Flag constructors: `flag.string(name, help, default?, short?)`. The default is written in command-line syntax. */
-export const flag = {
-  string: flagOfType("string", ""),
-  boolean: flagOfType("boolean", "false"),
-  integer: flagOfType("integer", "0"),
-  size: flagOfType("size", "0"),
-  duration: flagOfType("duration", "0s"),
-  list: flagOfType("list", ""),
-} as const;

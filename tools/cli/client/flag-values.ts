@@ -3,15 +3,15 @@
 import type { Context } from "../../../sdk/context.ts";
 import { variableText } from "../../../sdk/internal/value-syntax.ts";
 import { describeStrayLineEnd, parseDurationMs, parseSizeBytes, splitList } from "../../../server/lib/user-input.ts";
+import type { Flag, FlagType } from "../flag.ts";
 import { parseBoolean } from "../serve/flag-value.ts";
-import type { ClientFlag, ClientFlagType } from "./command-description.ts";
 import { CommandError, exitStatus } from "./command-error.ts";
 import { variablesOf } from "./global-flags.ts";
 
 export type Environment = { readonly [name: string]: string | undefined };
 
 /** Returns Go's parse error if `value` is not valid for `type`. */
-function faultOf(type: ClientFlagType, value: string): string | undefined {
+function faultOf(type: FlagType, value: string): string | undefined {
   switch (type) {
     case "boolean":
       return parseBoolean(value) === undefined ? `strconv.ParseBool: parsing "${value}": invalid syntax` : undefined;
@@ -22,6 +22,7 @@ function faultOf(type: ClientFlagType, value: string): string | undefined {
     case "duration":
       return parseDurationMs(value) === undefined ? `time: invalid duration "${value}"` : undefined;
     case "string":
+    case "urls":
     case "list":
       return undefined;
   }
@@ -32,7 +33,7 @@ export const isInt64 = (value: bigint): boolean => value >= -(2n ** 63n) && valu
 export class FlagValues {
   /** The selected context. Its TLS settings stand in for the TLS flags, which cannot hold inline PEM. */
   readonly context: Context | undefined;
-  readonly #flags: ReadonlyMap<string, ClientFlag>;
+  readonly #flags: ReadonlyMap<string, Flag>;
   readonly #given: ReadonlyMap<string, readonly string[]>;
   readonly #environment: Environment;
   readonly #globals: ReadonlySet<string>;
@@ -43,7 +44,7 @@ export class FlagValues {
    * @param globals Names of the flags that can also be set by environment variables.
    */
   constructor(
-    flags: readonly ClientFlag[],
+    flags: readonly Flag[],
     given: ReadonlyMap<string, readonly string[]>,
     environment: Environment,
     globals: readonly string[],
@@ -62,7 +63,7 @@ export class FlagValues {
     for (const name of globals) this.#check(this.#flags.get(name)!, this.string(name), variablesOf(name).join(" or "));
   }
 
-  #check(flag: ClientFlag, value: string, label: string): void {
+  #check(flag: Flag, value: string, label: string): void {
     const stray = flag.type === "string" ? describeStrayLineEnd(value) : undefined;
     // The value may be a password.
     if (stray !== undefined) throw new CommandError(`invalid argument for "${label}" flag: ${stray}`, exitStatus.error);

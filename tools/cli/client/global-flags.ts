@@ -1,17 +1,23 @@
 // Flags shared by all client commands, and their environment variables.
 import { defaultServicePrefix } from "../../../sdk/internal/service-prefix.ts";
-import { type ClientFlag, flag } from "./command-description.ts";
+import { type Flag, flag } from "../flag.ts";
 
-export const globalFlags: readonly ClientFlag[] = [
+export const namespaceFlag = flag.string(
+  "namespace",
+  'Prefix of all keys, ending with a slash, such as staging/; "" for none',
+);
+export const servicePrefixFlag = flag.string(
+  "service-prefix",
+  "Key prefix of the service registry, ending with a slash, or none",
+  defaultServicePrefix,
+);
+
+export const globalFlags: readonly Flag[] = [
   flag.list("endpoints", "Comma-separated client URLs of the cluster", "127.0.0.1:2379"),
   flag.string("context", 'Name of a context, or the path of its file; "" for none. Defaults to the current context'),
-  flag.string("namespace", 'Prefix of all keys, ending with a slash, such as staging/; "" for none'),
-  flag.string(
-    "service-prefix",
-    "Key prefix of the service registry, ending with a slash, or none",
-    defaultServicePrefix,
-  ),
-  flag.string("write-out", "Output format: simple, json, table, fields or protobuf", "simple", "w"),
+  namespaceFlag,
+  servicePrefixFlag,
+  flag.string("write-out", "Output format: simple, json, table, fields or protobuf", "simple", { short: "w" }),
   flag.boolean("hex", "Print keys and values in hexadecimal"),
   flag.duration("dial-timeout", "Timeout for establishing a connection", "2s"),
   flag.duration("command-timeout", "Timeout for short-running commands, excluding the dial timeout", "5s"),
@@ -29,13 +35,13 @@ export const globalFlags: readonly ClientFlag[] = [
   ),
   flag.boolean("insecure-transport", "Use plaintext for endpoints that have no URL scheme", "true"),
   flag.boolean("insecure-skip-tls-verify", "Skip server certificate verification (for testing only)"),
-  flag.string("discovery-srv", "Domain to query for SRV records of the cluster's endpoints", "", "d"),
+  flag.string("discovery-srv", "Domain to query for SRV records of the cluster's endpoints", "", { short: "d" }),
   flag.string("discovery-srv-name", "Suffix of the SRV service name"),
   flag.boolean("insecure-discovery", "Also accept SRV records of plaintext endpoints", "true"),
   flag.integer("max-request-bytes", "Ignored (etcdctl compatibility); the server enforces the limit"),
   flag.size("max-recv-bytes", "Maximum response size in bytes; 0 for 256 MiB"),
   flag.boolean("debug", "Write client debug logs to stderr"),
-  flag.boolean("help", "Show help for a command", "false", "h"),
+  flag.boolean("help", "Show help for a command", "false", { short: "h" }),
 ];
 
 /** Returns a flag's environment variables in order of precedence, such as QUORATECTL_USER and ETCDCTL_USER. */

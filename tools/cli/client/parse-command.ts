@@ -1,14 +1,10 @@
 // Finds the client command on a command line and parses its arguments. As in etcdctl, flags and arguments may come in any
 // order, global flags may precede the command, and command words may be abbreviated to a unique prefix.
+
+import type { Flag } from "../flag.ts";
 import { nearestName } from "../nearest-name.ts";
 import { type ArgumentError, type ParsedArguments, parseArguments } from "../yargs.ts";
-import {
-  type ClientFlag,
-  type CommandDescription,
-  type CommandTable,
-  loadCommands,
-  nextWords,
-} from "./command-description.ts";
+import { type CommandDescription, type CommandTable, loadCommands, nextWords } from "./command-description.ts";
 import { CommandError, exitStatus } from "./command-error.ts";
 import { globalFlags } from "./global-flags.ts";
 
@@ -30,7 +26,7 @@ export class UsageError extends CommandError {
 /** Parses the flags and positional arguments of one command. @throws UsageError */
 export function parseCommandArguments(
   args: readonly string[],
-  flags: readonly ClientFlag[],
+  flags: readonly Flag[],
   words: readonly string[],
 ): ParsedArguments {
   const parsed = parseArguments(args, flags, "pflag");
@@ -40,7 +36,7 @@ export function parseCommandArguments(
 }
 
 /** Returns etcdctl's message for the error, with a suggestion if a flag has a similar name. */
-function errorMessage({ kind, name, arg }: ArgumentError, flags: readonly ClientFlag[]): string {
+function errorMessage({ kind, name, arg }: ArgumentError, flags: readonly Flag[]): string {
   const isLong = arg.startsWith("--");
   if (kind === "missing-value") return `flag needs an argument: ${isLong ? arg : `'${name}' in ${arg}`}`;
   // No flag has white space in its name. This is a value, such as a private key in PEM format, so it is not shown.
@@ -62,7 +58,7 @@ export function leadingWords(args: readonly string[]): readonly string[] {
 }
 
 /** Returns all flags that a command accepts. */
-export const flagsOf = ({ flags = [], isStandalone }: CommandDescription): readonly ClientFlag[] => [
+export const flagsOf = ({ flags = [], isStandalone }: CommandDescription): readonly Flag[] => [
   ...(isStandalone ? globalFlags.filter(({ name }) => name === "help") : globalFlags),
   ...flags,
 ];

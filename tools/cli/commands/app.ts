@@ -6,7 +6,6 @@ import { rpcMethods } from "../../../sdk/internal.ts";
 import { shellQuote } from "../../../server/lib/shell-quote.ts";
 import { ignoreCodes } from "../../diagnostics/client-errors.ts";
 import type { Command } from "../client/command.ts";
-import { flag } from "../client/command-description.ts";
 import { badArguments, CommandError } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";
 import { confirm } from "../client/prompt.ts";
@@ -30,6 +29,7 @@ import {
   rolePrefix,
 } from "../credentials/app-permissions.ts";
 import { revocationFlags, revoke } from "../credentials/revocation.ts";
+import { flag } from "../flag.ts";
 import { lines, print, table } from "../printers/report.ts";
 
 /** Whether one name is a parent path of the other. */

@@ -12,7 +12,6 @@ import { certificateNames } from "../../../server/transport/tls/certificate.ts";
 import { ignoreCodes } from "../../diagnostics/client-errors.ts";
 import { certificateList, tokenList } from "../../diagnostics/credentials.ts";
 import type { Command } from "../client/command.ts";
-import { flag } from "../client/command-description.ts";
 import { badArguments, CommandError } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";
 import { callExtension } from "../client/extension-call.ts";
@@ -34,6 +33,7 @@ import {
 } from "../credentials/join-tokens.ts";
 import { pkiDirOf, readEndpoints } from "../credentials/local-credentials.ts";
 import { readCertificateFile, revocationFlags, revoke } from "../credentials/revocation.ts";
+import { flag } from "../flag.ts";
 import { lines, print, table, timeOf } from "../printers/report.ts";
 import { exportCommand } from "./cert-export.ts";
 
@@ -66,7 +66,7 @@ const issue: Command = {
   flags: [
     flag.duration("ttl", "Lifetime of the certificate", "8760h"),
     flag.boolean("renewable", "Let the SDK renew it, for the same lifetime, for as long as the user exists"),
-    flag.string("output", "Directory for the files; defaults to <user>-cert", "", "o"),
+    flag.string("output", "Directory for the files; defaults to <user>-cert", "", { short: "o" }),
   ],
   run: explained("issue the certificate", async (context) => {
     const user = context.onlyArgument("cert issue takes one user name");

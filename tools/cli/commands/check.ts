@@ -6,12 +6,12 @@ import { goQuote } from "../../../server/lib/go-text.ts";
 import { shellQuote, shellQuotePositional } from "../../../server/lib/shell-quote.ts";
 import { httpGetText } from "../../../server/lib/system/system-http-get.ts";
 import type { Command } from "../client/command.ts";
-import { flag } from "../client/command-description.ts";
 import { CommandError, exitStatus, SilentExit } from "../client/command-error.ts";
 import { readTls } from "../client/connect.ts";
 import type { CommandContext } from "../client/context.ts";
 import { toBytes } from "../client/raw-text.ts";
 import { onStop } from "../client/until-signal.ts";
+import { flag } from "../flag.ts";
 import { runLoad } from "../load/load-run.ts";
 
 type Size = "s" | "m" | "l" | "xl";

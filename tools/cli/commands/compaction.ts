@@ -2,10 +2,10 @@
 
 import { rpcMethods } from "../../../sdk/internal.ts";
 import type { Command } from "../client/command.ts";
-import { flag } from "../client/command-description.ts";
 import { CommandError } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";
 import { integerFault } from "../client/flag-values.ts";
+import { flag } from "../flag.ts";
 
 export const commands: readonly Command[] = [
   {

@@ -10,13 +10,14 @@ import type { KeyPairSource } from "../../../server/lib/system/system-https.ts";
 import { productVersion } from "../../../server/version.ts";
 import { readSites } from "../client/allowed-sites.ts";
 import type { Command } from "../client/command.ts";
-import { flag } from "../client/command-description.ts";
 import { badArguments } from "../client/command-error.ts";
 import { connectTo, findEndpoints, readClientOptions, reloadingTls } from "../client/connect.ts";
 import type { CommandContext } from "../client/context.ts";
 import { parseHostPort } from "../client/host-port.ts";
 import { runService } from "../client/service.ts";
 import { readListenerTls } from "../credentials/listener-tls.ts";
+import { flag } from "../flag.ts";
+import { consoleFlags } from "../sidecar-flags.ts";
 
 /** The build writes the console's static assets here. */
 const assetsDir = fileURLToPath(new URL("../../console/assets", import.meta.url));
@@ -29,15 +30,15 @@ export const commands: readonly Command[] = [
       "Also works with etcd. If authentication is enabled, users log in and see only the keys that they can read. " +
       "On an address other than loopback it serves HTTPS, by default with a self-signed certificate.",
     flags: [
-      flag.string("addr", "Address to listen on", "127.0.0.1:2390"),
-      flag.boolean("write", "Allow changes; the console is read-only by default"),
+      consoleFlags.addr,
+      consoleFlags.write,
       flag.list(
         "allowed-hosts",
         "Comma-separated hostnames accepted in the Host header, besides IP addresses and localhost",
       ),
-      flag.string("cert-file", "Server certificate file; enables HTTPS"),
-      flag.string("key-file", "Private key file for --cert-file"),
-      flag.boolean("plaintext", "Serve HTTP on any address, as behind a proxy that terminates TLS"),
+      consoleFlags.certFile,
+      consoleFlags.keyFile,
+      consoleFlags.plaintext,
       flag.duration("session-idle-timeout", "Idle time after which a user is logged out", "30m"),
     ],
     run,

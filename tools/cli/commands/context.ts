@@ -14,12 +14,12 @@ import {
 import { readTls } from "../../../sdk/internal.ts";
 import { writePrivateFile } from "../../../server/pki/pki-dir.ts";
 import type { Command } from "../client/command.ts";
-import { flag } from "../client/command-description.ts";
 import { badArguments, CommandError, exitStatus } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";
 import { globalFlags } from "../client/global-flags.ts";
 import { promptPassword } from "../client/prompt.ts";
 import { clusterSettingOf, currentContextOf, currentFileOf, labelOf } from "../client/select-context.ts";
+import { flag } from "../flag.ts";
 import { lines, print, table } from "../printers/report.ts";
 
 const tlsFlags = { cacert: "ca", cert: "cert", key: "key" } as const;

@@ -2,10 +2,10 @@
 
 import { rpcMethods, type wire } from "../../../sdk/internal.ts";
 import type { Command } from "../client/command.ts";
-import { flag } from "../client/command-description.ts";
 import type { CommandContext } from "../client/context.ts";
 import type { FlagValues } from "../client/flag-values.ts";
 import { readRange } from "../client/key-range.ts";
+import { flag } from "../flag.ts";
 
 export const delFlags = [
   flag.boolean("prefix", "Delete all keys with the prefix <key>"),

@@ -4,10 +4,10 @@ import { RangeRequest } from "../../../proto/gen/etcdserverpb/rpc.ts";
 import { Election, openSession } from "../../../recipes/index.ts";
 import { rpcMethods } from "../../../sdk/internal.ts";
 import type { Command } from "../client/command.ts";
-import { flag } from "../client/command-description.ts";
 import { badArguments, CommandError } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";
 import { aborted, onStop } from "../client/until-signal.ts";
+import { flag } from "../flag.ts";
 
 /** Same as etcdctl's default session TTL. */
 const sessionTtl = "60s";
@@ -17,7 +17,7 @@ export const commands: readonly Command[] = [
     name: "elect",
     usage: "<name> [proposal]",
     summary: "Campaigns in a leader election and leads until interrupted",
-    flags: [flag.boolean("listen", "Observe the leader instead of campaigning", "false", "l")],
+    flags: [flag.boolean("listen", "Observe the leader instead of campaigning", "false", { short: "l" })],
     run,
   },
 ];

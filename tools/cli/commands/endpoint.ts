@@ -4,9 +4,9 @@ import type { Client } from "../../../sdk/index.ts";
 import { rpcMethods } from "../../../sdk/internal.ts";
 import { hasCode, ignoreCodes } from "../../diagnostics/client-errors.ts";
 import type { Command } from "../client/command.ts";
-import { flag } from "../client/command-description.ts";
 import { CommandError, exitStatus, SilentExit } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";
+import { flag } from "../flag.ts";
 import type { EndpointHash, EndpointHealth, EndpointStatus } from "../printers/printable.ts";
 
 /** Returns the configured endpoints or, with --cluster, the client URLs of all members. */

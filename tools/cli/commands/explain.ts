@@ -2,10 +2,10 @@
 import { hasCode } from "../../diagnostics/client-errors.ts";
 import { explain, type Kind } from "../../diagnostics/index.ts";
 import type { Command } from "../client/command.ts";
-import { flag } from "../client/command-description.ts";
 import { badArguments, CommandError, exitStatus, SilentExit } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";
 import { adviceWithFlags, printFindings, withFlags } from "../client/diagnosis-output.ts";
+import { flag } from "../flag.ts";
 
 /** Rethrows `error`, suggesting `quorate doctor` if the cluster is unreachable. */
 function suggestDoctor(context: CommandContext, error: unknown): never {

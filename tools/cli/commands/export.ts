@@ -4,10 +4,10 @@ import { byteStringFrom } from "../../../server/lib/byte-string.ts";
 import { exportKeys } from "../../console/transfer/export-keys.ts";
 import { maxImportBytes } from "../../console/transfer/import-file.ts";
 import type { Command } from "../client/command.ts";
-import { flag } from "../client/command-description.ts";
 import { badArguments } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";
 import { toBytes } from "../client/raw-text.ts";
+import { flag } from "../flag.ts";
 
 export const commands: readonly Command[] = [
   {

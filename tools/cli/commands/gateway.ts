@@ -6,7 +6,6 @@ import { descriptorsInUse, maxDescriptors } from "../../../server/lib/system/sys
 import { TcpGateway } from "../../proxy/tcp/tcp-gateway.ts";
 import { allowedHostsFlag, readAllowedHosts } from "../client/allowed-sites.ts";
 import type { Command } from "../client/command.ts";
-import { flag } from "../client/command-description.ts";
 import { badArguments, CommandError, exitStatus } from "../client/command-error.ts";
 import { findEndpoints } from "../client/connect.ts";
 import type { CommandContext } from "../client/context.ts";
@@ -14,6 +13,7 @@ import type { FlagValues } from "../client/flag-values.ts";
 import { parseHostPort } from "../client/host-port.ts";
 import { readPemFile } from "../client/read-input.ts";
 import { runService } from "../client/service.ts";
+import { flag } from "../flag.ts";
 
 const defaultPort = 2379;
 /** File descriptors reserved for uses other than proxied connections. */

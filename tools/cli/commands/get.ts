@@ -2,11 +2,11 @@
 
 import { rpcMethods, type wire } from "../../../sdk/internal.ts";
 import type { Command } from "../client/command.ts";
-import { flag } from "../client/command-description.ts";
 import { badArguments, CommandError, exitStatus } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";
 import type { FlagValues } from "../client/flag-values.ts";
 import { readRange } from "../client/key-range.ts";
+import { flag } from "../flag.ts";
 
 export const getFlags = [
   flag.string("consistency", "Read consistency: linearizable (l) or serializable (s)", "l"),

@@ -13,7 +13,6 @@ import { certificateNames } from "../../../server/transport/tls/certificate.ts";
 import { TlsContext } from "../../../server/transport/tls/tls-context.ts";
 import { allowedHostsFlag, corsFlag, readAllowedSites } from "../client/allowed-sites.ts";
 import type { Command } from "../client/command.ts";
-import { flag } from "../client/command-description.ts";
 import { badArguments, CommandError } from "../client/command-error.ts";
 import { findEndpoints, readTls, reloadingTls } from "../client/connect.ts";
 import type { CommandContext } from "../client/context.ts";
@@ -21,6 +20,7 @@ import type { FlagValues } from "../client/flag-values.ts";
 import { parseHostPort } from "../client/host-port.ts";
 import { toBytes } from "../client/raw-text.ts";
 import { runService } from "../client/service.ts";
+import { flag } from "../flag.ts";
 import { proxyFlags } from "./gateway.ts";
 
 const overheadBytes = 512 * 1024;

@@ -3,10 +3,10 @@ import { readHistory } from "../../diagnostics/history.ts";
 import type { Attribution, KeyHistory, KeyVersion } from "../../diagnostics/history-types.ts";
 import { type RangeChange, readRangeHistory } from "../../diagnostics/range-history.ts";
 import type { Command } from "../client/command.ts";
-import { flag } from "../client/command-description.ts";
 import { badArguments } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";
 import { toBytes } from "../client/raw-text.ts";
+import { flag } from "../flag.ts";
 import { print, table } from "../printers/report.ts";
 
 const maxLimit = 10_000;

@@ -6,11 +6,11 @@ import { type Entry, InvalidFileError } from "../../console/transfer/entry.ts";
 import { importFormats, maxImportBytes, readImportFile } from "../../console/transfer/import-file.ts";
 import { importKeys } from "../../console/transfer/import-keys.ts";
 import type { Command } from "../client/command.ts";
-import { flag } from "../client/command-description.ts";
 import { badArguments, CommandError, exitStatus, SilentExit } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";
 import { toBytes } from "../client/raw-text.ts";
 import { readText } from "../client/read-input.ts";
+import { flag } from "../flag.ts";
 import { checkOutputFormat, lines, print, table } from "../printers/report.ts";
 
 export const commands: readonly Command[] = [

@@ -3,11 +3,11 @@ import { existsSync, rmSync } from "node:fs";
 import type { Client } from "../../../sdk/index.ts";
 import { shellQuote } from "../../../server/lib/shell-quote.ts";
 import type { Command } from "../client/command.ts";
-import { flag } from "../client/command-description.ts";
 import { badArguments, CommandError, exitStatus } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";
 import { describeRecoveryKey, ensureRecoveryKey } from "../credentials/certificates.ts";
 import { connectAsRoot, tokenCreate } from "../credentials/join-tokens.ts";
+import { flag } from "../flag.ts";
 import type { Plan } from "../install/plan.ts";
 import { droppedFlags, findUnprotected, installSteps, type Step, uninstallSteps } from "../install/steps.ts";
 import { type UnitState, unitState, waitForUnit } from "../install/systemd.ts";
@@ -17,7 +17,7 @@ import { flagsByName } from "../serve/flags-table.ts";
 
 const commonFlags = [
   flag.boolean("dry-run", "Show the changes without making them"),
-  flag.string("write-out", "Output format: simple or json; by default simple on a terminal", "simple", "w"),
+  flag.string("write-out", "Output format: simple or json; by default simple on a terminal", "simple", { short: "w" }),
 ];
 const serverFlags = [...flagsByName.values()].filter(({ isCommandLineOnly }) => isCommandLineOnly !== true);
 const usage =

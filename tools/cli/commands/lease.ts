@@ -5,10 +5,10 @@ import { rpcMethods } from "../../../sdk/internal.ts";
 import { leaseId } from "../../../server/lib/go-text.ts";
 import { checkLeaseNamespace } from "../../diagnostics/key-leases.ts";
 import type { Command } from "../client/command.ts";
-import { flag } from "../client/command-description.ts";
 import { badArguments, CommandError, exitStatus } from "../client/command-error.ts";
 import { integerFault } from "../client/flag-values.ts";
 import { parseLeaseId } from "../client/ids.ts";
+import { flag } from "../flag.ts";
 
 const badId = "bad lease ID arg";
 

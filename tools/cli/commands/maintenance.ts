@@ -2,9 +2,9 @@
 
 import { rpcMethods, type wire } from "../../../sdk/internal.ts";
 import type { Command } from "../client/command.ts";
-import { flag } from "../client/command-description.ts";
 import { badArguments, exitStatus, SilentExit } from "../client/command-error.ts";
 import { parseMemberId } from "../client/ids.ts";
+import { flag } from "../flag.ts";
 
 const allAlarms = { action: 0, memberID: 0n, alarm: 0 } as const;
 

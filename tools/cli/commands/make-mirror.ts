@@ -4,11 +4,11 @@ import { checkNamespace } from "../../../sdk/context.ts";
 import { QuorateError } from "../../../sdk/index.ts";
 import { repeat, systemClock } from "../../../sdk/internal/clock.ts";
 import type { Command } from "../client/command.ts";
-import { flag } from "../client/command-description.ts";
 import { badArguments } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";
 import { toBytes } from "../client/raw-text.ts";
 import { onStop } from "../client/until-signal.ts";
+import { flag } from "../flag.ts";
 import { Mirror } from "../mirror/mirror.ts";
 import { reopenLogsOnSignal } from "../serve/signals.ts";
 

@@ -5,12 +5,12 @@ import { method } from "../../../sdk/call/methods.ts";
 import { rpcMethods, type wire } from "../../../sdk/internal.ts";
 import { tokenList } from "../../diagnostics/credentials.ts";
 import type { Command } from "../client/command.ts";
-import { flag } from "../client/command-description.ts";
 import { badArguments, CommandError } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";
 import { callExtension } from "../client/extension-call.ts";
 import { parseMemberId } from "../client/ids.ts";
 import { describeToken } from "../credentials/join-tokens.ts";
+import { flag } from "../flag.ts";
 import { print } from "../printers/report.ts";
 
 const onlyId = (context: CommandContext): bigint =>

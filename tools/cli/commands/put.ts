@@ -2,13 +2,13 @@
 
 import { rpcMethods, type wire } from "../../../sdk/internal.ts";
 import type { Command } from "../client/command.ts";
-import { flag } from "../client/command-description.ts";
 import { badArguments } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";
 import type { FlagValues } from "../client/flag-values.ts";
 import { parseLeaseId } from "../client/ids.ts";
 import { toBytes } from "../client/raw-text.ts";
 import { readStdin } from "../client/read-input.ts";
+import { flag } from "../flag.ts";
 
 export const putFlags = [
   flag.string("lease", "ID of the lease to attach the key to, in hexadecimal", "0"),

@@ -6,13 +6,13 @@ import { maxPrefixBytes, maxQuotas } from "../../../server/core/state/quota/quot
 import { parseLimitedJson } from "../../../server/lib/json-fields.ts";
 import { size } from "../../diagnostics/finding.ts";
 import type { Command } from "../client/command.ts";
-import { flag } from "../client/command-description.ts";
 import { badArguments, CommandError, exitStatus } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";
 import { callExtension } from "../client/extension-call.ts";
 import { prefixText, quotaMethods } from "../client/quota-calls.ts";
 import { toBytes } from "../client/raw-text.ts";
 import { readText } from "../client/read-input.ts";
+import { flag } from "../flag.ts";
 import { lines, print, table } from "../printers/report.ts";
 
 /** The JSON forms, as listed and exported. A limit of 0 means none. */

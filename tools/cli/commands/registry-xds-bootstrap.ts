@@ -4,10 +4,10 @@ import { resolve } from "node:path";
 import { canonicalDomain, isDomainName } from "../../discovery/dns/records.ts";
 import { type BootstrapOptions, envoyBootstrap, grpcBootstrap } from "../../discovery/xds/bootstrap.ts";
 import type { Command } from "../client/command.ts";
-import { flag } from "../client/command-description.ts";
 import { badArguments } from "../client/command-error.ts";
 import type { FlagValues } from "../client/flag-values.ts";
 import { parseHostPort } from "../client/host-port.ts";
+import { flag } from "../flag.ts";
 
 export const bootstrapCommand: Command = {
   name: "registry xds-bootstrap",

@@ -13,7 +13,6 @@ import type { HttpOptions } from "../../discovery/http/discovery-http.ts";
 import type { XdsOptions } from "../../discovery/xds/xds-server.ts";
 import { allowedHostsFlag, corsFlag, readAllowedSites } from "../client/allowed-sites.ts";
 import type { Command } from "../client/command.ts";
-import { flag } from "../client/command-description.ts";
 import { badArguments } from "../client/command-error.ts";
 import { connectTo, findEndpoints, readClientOptions } from "../client/connect.ts";
 import type { CommandContext } from "../client/context.ts";
@@ -21,7 +20,9 @@ import type { FlagValues } from "../client/flag-values.ts";
 import { parseHostPort } from "../client/host-port.ts";
 import { runService } from "../client/service.ts";
 import { readListenerTls } from "../credentials/listener-tls.ts";
+import { flag } from "../flag.ts";
 import { expectedServerUrls, isServerUrl } from "../server-urls.ts";
+import { registryFlags } from "../sidecar-flags.ts";
 import { bootstrapCommand } from "./registry-xds-bootstrap.ts";
 
 const dnsPort = 53;
@@ -56,24 +57,17 @@ export const commands: readonly Command[] = [
       "is the flag --NAME of this command. Also works with etcd.\n\n" +
       "Example: quorate registry serve --dns-addr 127.0.0.1:8600 --http-addr 127.0.0.1:8500",
     flags: [
-      flag.string("dns-addr", "Address to serve DNS on (UDP and TCP), such as 127.0.0.1:8600"),
-      flag.string("http-addr", "Address to serve the Consul and Prometheus APIs on, such as 127.0.0.1:8500"),
-      flag.string("xds-addr", "Address to serve xDS on, for gRPC clients and Envoy, such as 127.0.0.1:8502"),
-      flag.list(
-        "server-urls",
-        "Comma-separated URLs of the HTTP APIs of all registry servers; a stale server fails DNS queries and /routable while one of them is current",
-      ),
+      registryFlags.dnsAddr,
+      registryFlags.httpAddr,
+      registryFlags.xdsAddr,
+      registryFlags.serverUrls,
       allowedHostsFlag,
       corsFlag,
-      flag.string("cert-file", "Server certificate file for --http-addr and --xds-addr; enables TLS"),
-      flag.string("key-file", "Private key file for --cert-file"),
-      flag.string("domain", "DNS domain of services, as in web.service.DOMAIN", "quorate"),
+      registryFlags.certFile,
+      registryFlags.keyFile,
+      registryFlags.domain,
       flag.duration("dns-ttl", "TTL of DNS records", "5s"),
-      flag.size(
-        "max-udp-payload-bytes",
-        "Maximum size of a DNS response over UDP; for HAProxy, set it to accepted_payload_size",
-        "1232",
-      ),
+      registryFlags.maxUdpPayloadBytes,
       flag.list("upstream", "Comma-separated DNS servers to forward other queries to"),
       flag.string("skydns-prefix", "Key prefix of SkyDNS (CoreDNS) records; empty to disable", defaultSkyDnsPrefix),
       flag.list("skydns-domain", "Comma-separated domains that are served only from SkyDNS records"),
@@ -89,17 +83,11 @@ export const commands: readonly Command[] = [
         "Fraction of lost instances, per service or overall, that triggers self-preservation after an outage",
         "0.5",
       ),
-      flag.list(
-        "check-allow",
-        "Comma-separated NETWORK:PORTS that health checks may probe, such as 10.0.0.0/8:8080, or none; runs the checker (experimental)",
-      ),
+      registryFlags.checkAllow,
       flag.integer("check-max-concurrency", "Maximum number of concurrent probes (experimental)", "64"),
       flag.duration("check-min-interval", "Minimum interval between the probes of one check (experimental)", "1s"),
-      flag.boolean("consul-register", "Let Consul clients register services; requires --check-allow (experimental)"),
-      flag.string(
-        "consul-advertise-addr",
-        "IP address of this host, for Consul clients that run on it; by default it is detected",
-      ),
+      registryFlags.consulRegister,
+      registryFlags.consulAdvertiseAddr,
       flag.string(
         "consul-id-scope",
         "Where Consul service IDs are unique: address (of the caller), or global for callers behind a proxy (experimental)",
@@ -115,7 +103,7 @@ export const commands: readonly Command[] = [
         "Default time after which a critical Consul registration is removed; 0s to disable (experimental)",
         "72h",
       ),
-      flag.list("consul-kv-prefix", "Comma-separated key prefixes that Consul clients may read, or * for all keys"),
+      registryFlags.consulKvPrefix,
     ],
     run,
   },

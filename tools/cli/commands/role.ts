@@ -3,10 +3,10 @@
 import { rpcMethods } from "../../../sdk/internal.ts";
 import { fromBytes } from "../../../server/lib/lossless-utf8.ts";
 import type { Command } from "../client/command.ts";
-import { flag } from "../client/command-description.ts";
 import { badArguments } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";
 import { toRange, type WireRange } from "../client/key-range.ts";
+import { flag } from "../flag.ts";
 
 const onlyRole = (context: CommandContext, command: string): string =>
   context.onlyArgument(`role ${command} command requires role name as its argument`);

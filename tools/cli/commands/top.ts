@@ -9,11 +9,11 @@ import { rangeOf, spanOf } from "../../console/keys/key-span.ts";
 import { hasCode } from "../../diagnostics/client-errors.ts";
 import { size } from "../../diagnostics/finding.ts";
 import type { Command } from "../client/command.ts";
-import { flag } from "../client/command-description.ts";
 import { badArguments, CommandError, SilentExit } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";
 import { prefixText, quotaMethods } from "../client/quota-calls.ts";
 import { toBytes } from "../client/raw-text.ts";
+import { flag } from "../flag.ts";
 import { print, table } from "../printers/report.ts";
 
 interface Query {

@@ -3,9 +3,9 @@
 import { waitForCluster } from "../../../recipes/internal/waiting.ts";
 import { skipMessages } from "../../../recipes/topic/topic-position.ts";
 import type { Command } from "../client/command.ts";
-import { flag } from "../client/command-description.ts";
 import { badArguments } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";
+import { flag } from "../flag.ts";
 import { lines, print } from "../printers/report.ts";
 
 export const commands: readonly Command[] = [

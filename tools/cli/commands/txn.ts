@@ -3,12 +3,12 @@
 
 import { rpcMethods, type wire } from "../../../sdk/internal.ts";
 import type { Command } from "../client/command.ts";
-import { flag } from "../client/command-description.ts";
 import { badArguments, CommandError, exitStatus } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";
 import { LineReader } from "../client/line-reader.ts";
 import { inputTooLarge, maxInputBytes } from "../client/read-input.ts";
 import { isOpen, parseCompare, parseOperation } from "../client/txn-grammar.ts";
+import { flag } from "../flag.ts";
 
 /** Far more than the operations of any transaction, so that values can have many lines. */
 const maxLines = 100_000;
@@ -28,7 +28,7 @@ export const commands: readonly Command[] = [
   del key
 
 A comparison tests ver, create, mod, value or lease with =, !=, < or >.`,
-    flags: [flag.boolean("interactive", "Prompt for each section of the transaction", "false", "i")],
+    flags: [flag.boolean("interactive", "Prompt for each section of the transaction", "false", { short: "i" })],
     run,
   },
 ];

@@ -4,13 +4,13 @@ import { rm } from "node:fs/promises";
 import { QuorateError } from "../../../sdk/index.ts";
 import { shellQuote } from "../../../server/lib/shell-quote.ts";
 import type { Command } from "../client/command.ts";
-import { flag } from "../client/command-description.ts";
 import { badArguments, CommandError, exitStatus, SilentExit } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";
 import { adviceWithFlags } from "../client/diagnosis-output.ts";
 import { confirm } from "../client/prompt.ts";
 import { toBytes } from "../client/raw-text.ts";
 import { onStop, type StopSignals } from "../client/until-signal.ts";
+import { flag } from "../flag.ts";
 import { withNpxPrefix } from "../npx-prefix.ts";
 import { lines, print, table } from "../printers/report.ts";
 import {

@@ -2,10 +2,10 @@
 
 import { rpcMethods } from "../../../sdk/internal.ts";
 import type { Command } from "../client/command.ts";
-import { flag } from "../client/command-description.ts";
 import { badArguments } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";
 import { promptPassword, readPasswordLine } from "../client/prompt.ts";
+import { flag } from "../flag.ts";
 
 const onlyName = (context: CommandContext, command: string): string =>
   context.onlyArgument(`user ${command} command requires user name as its argument`);

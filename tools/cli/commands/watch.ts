@@ -8,7 +8,6 @@ import { variableText } from "../../../sdk/internal/value-syntax.ts";
 import type { wireKv } from "../../../sdk/internal.ts";
 import { goQuote } from "../../../server/lib/go-text.ts";
 import type { Command } from "../client/command.ts";
-import { flag } from "../client/command-description.ts";
 import { badArguments, CommandError, exitStatus, SilentExit } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";
 import { type Environment, FlagValues } from "../client/flag-values.ts";
@@ -16,6 +15,7 @@ import { toRange } from "../client/key-range.ts";
 import { LineReader } from "../client/line-reader.ts";
 import { parseCommandArguments } from "../client/parse-command.ts";
 import { splitWords } from "../client/txn-grammar.ts";
+import { flag } from "../flag.ts";
 import { passEnvFlag, programEnvironment, rejectProgramFlags, stopTimeoutFlag } from "../process/environment.ts";
 import { Program, type ProgramOptions } from "../process/program.ts";
 import { SignalForwarder } from "../process/signals.ts";
@@ -33,7 +33,7 @@ const watchFlags = [
   flag.integer("rev", "Revision to start watching from; 0 for new events only"),
   flag.boolean("prev-kv", "Also print the key-value pair from before each event"),
   flag.boolean("progress-notify", "Print periodic progress notifications"),
-  flag.boolean("interactive", "Read watch requests from stdin", "false", "i"),
+  flag.boolean("interactive", "Read watch requests from stdin", "false", { short: "i" }),
 ];
 
 export const commands: readonly Command[] = [

@@ -4,10 +4,10 @@ import { ConfigError } from "../../../recipes/index.ts";
 import { encryptionKeysVariable, splitKeys } from "../../../recipes/internal.ts";
 import { AuthError, InvalidArgumentError, QuorateError } from "../../../sdk/index.ts";
 import type { Command } from "../client/command.ts";
-import { flag } from "../client/command-description.ts";
 import { badArguments, CommandError, exitStatus } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";
 import { readTextFile } from "../client/read-input.ts";
+import { flag } from "../flag.ts";
 import { escapeControls } from "../printers/report.ts";
 
 /** There is no flag for the keys themselves, because other users can read a command line. */

@@ -14,11 +14,11 @@ import {
 import { alwaysRequired, loadConfigWithBackoff, withoutSurvivor } from "../../../recipes/internal.ts";
 import type { Client, Logger, StandardSchema } from "../../../sdk/index.ts";
 import type { Command } from "../client/command.ts";
-import { flag } from "../client/command-description.ts";
 import { badArguments, CommandError, exitStatus, SilentExit } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";
 import { readTextFile } from "../client/read-input.ts";
 import { aborted, onStop } from "../client/until-signal.ts";
+import { flag } from "../flag.ts";
 import { escapeControls } from "../printers/report.ts";
 import { passEnvFlag, programEnvironment, rejectProgramFlags, stopTimeoutFlag } from "../process/environment.ts";
 import { SignalForwarder } from "../process/signals.ts";
@@ -134,7 +134,7 @@ const render = configCommand({
     "--output /etc/haproxy/haproxy.cfg --reload-command 'systemctl reload haproxy' --watch",
   flags: [
     flag.string("template", "Mustache template file"),
-    flag.string("output", "File to write", "", "o"),
+    flag.string("output", "File to write", "", { short: "o" }),
     flag.string("mode", "File mode, in octal", "0600"),
     flag.string("reload-command", "Shell command to run after the file has changed; a failure rejects the values"),
     flag.duration("reload-timeout", "Timeout of the reload command", "30s"),

@@ -12,10 +12,10 @@ import {
 import { findQuotedPath, maxYamlBytes, parseConfigDocument, pathText, requirePath } from "../../../recipes/internal.ts";
 import { shellQuotePositional } from "../../../server/lib/shell-quote.ts";
 import type { Command } from "../client/command.ts";
-import { flag } from "../client/command-description.ts";
 import { badArguments, CommandError, exitStatus } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";
 import { readText } from "../client/read-input.ts";
+import { flag } from "../flag.ts";
 import { escapeControls, print, table } from "../printers/report.ts";
 import { configCommand, keysFlag, readCount, readKeys, readPaths, toCommandError } from "./arguments.ts";
 import { diffText, historyText, statusText, suggestCommand, timeText } from "./output.ts";

@@ -13,11 +13,11 @@ import { encryptionKeysVariable, parseSetting, requirePath } from "../../../reci
 import { QuorateError } from "../../../sdk/index.ts";
 import { decodeExactly } from "../../../server/lib/user-input.ts";
 import type { Command } from "../client/command.ts";
-import { flag } from "../client/command-description.ts";
 import { badArguments, CommandError, exitStatus } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";
 import { ProgressBar } from "../client/progress-bar.ts";
 import { onStop } from "../client/until-signal.ts";
+import { flag } from "../flag.ts";
 import { escapeControls, lines, print } from "../printers/report.ts";
 import { configCommand, keysFlag, readCount, readKeys, readLabels, readPaths } from "./arguments.ts";
 import {
@@ -159,7 +159,7 @@ function readWaitOptions(context: CommandContext): { readonly wait: boolean; rea
 
 /** The flags of the commands that create a release. */
 const publishFlags = [
-  flag.string("message", "Description of the change", "", "m"),
+  flag.string("message", "Description of the change", "", { short: "m" }),
   authorFlag,
   flag.boolean("create", "Create the configuration if it does not exist"),
   baseVersionFlag,
@@ -421,7 +421,7 @@ const rollback = configCommand({
     "since must be in --keep-secrets or --restore-secrets.",
   flags: [
     flag.integer("to", "Version to restore; by default the previous stable release"),
-    flag.string("message", "Reason for the rollback", "", "m"),
+    flag.string("message", "Reason for the rollback", "", { short: "m" }),
     authorFlag,
     flag.integer("version", "Fail unless the canary or, without one, the stable release has this version"),
     flag.boolean("force", "Skip validation, and allow a version that was rolled back"),

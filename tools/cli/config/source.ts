@@ -1,9 +1,9 @@
 // The other environment of `config diff` and `config copy`.
 import { ConfigReleases } from "../../../recipes/index.ts";
 import { checkNamespace } from "../../../sdk/context.ts";
-import { flag } from "../client/command-description.ts";
 import { badArguments } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";
+import { flag } from "../flag.ts";
 import { readKeys } from "./arguments.ts";
 
 export const sourceChoices = "--source-context, --source-namespace or --source-name";

@@ -15,11 +15,11 @@ import { caFileOf } from "../../../server/pki/pki-paths.ts";
 import { certificateNames } from "../../../server/transport/tls/certificate.ts";
 import { ignoreCodes } from "../../diagnostics/client-errors.ts";
 import { certificateList } from "../../diagnostics/credentials.ts";
-import { flag } from "../client/command-description.ts";
 import { badArguments, CommandError, exitStatus } from "../client/command-error.ts";
 import { readTls } from "../client/connect.ts";
 import type { CommandContext } from "../client/context.ts";
 import { checkWritable } from "../client/output-file.ts";
+import { flag } from "../flag.ts";
 import { checkCertificateRequest, issueCertificate, minRenewableTtlMs } from "./certificates.ts";
 import { pkiDirOf } from "./local-credentials.ts";
 import { revokeAllOf } from "./revocation.ts";
@@ -29,7 +29,7 @@ export const fileFlags = [
     "output",
     "File for the credentials, or - for stdout; defaults to <name>.context.json, after the namespace",
     "",
-    "o",
+    { short: "o" },
   ),
   flag.duration("ttl", "Lifetime of the certificate and of each renewal; an application keeps its lifetime", "2160h"),
 ];

@@ -3,11 +3,11 @@ import { X509Certificate } from "node:crypto";
 import { type CertificateRevokeRequest, CertificatesDefinition } from "../../../proto/gen/quoratepb/certificate.ts";
 import { method } from "../../../sdk/call/methods.ts";
 import type { ContextFile } from "../../../sdk/context.ts";
-import { flag } from "../client/command-description.ts";
 import { badArguments } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";
 import { callExtension } from "../client/extension-call.ts";
 import { readText } from "../client/read-input.ts";
+import { flag } from "../flag.ts";
 import { lines, print, timeOf } from "../printers/report.ts";
 
 const certificateRevoke = method(CertificatesDefinition, CertificatesDefinition.methods.certificateRevoke, "write");

@@ -1,9 +1,10 @@
 // The environment of child processes. They inherit none of our keys or credentials unless --pass-env names them.
-import { flag } from "../client/command-description.ts";
+
 import { badArguments } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";
 import type { Environment } from "../client/flag-values.ts";
 import { connectionVariables, currentContextOf } from "../client/select-context.ts";
+import { flag } from "../flag.ts";
 import { withoutCredentials } from "./credentials.ts";
 
 export const passEnvFlag = flag.list(

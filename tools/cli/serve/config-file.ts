@@ -15,8 +15,8 @@ import {
   type YAMLMap,
 } from "../../../recipes/config/yaml.ts";
 import { readTextFile } from "../client/read-input.ts";
+import type { Flag } from "../flag.ts";
 import { nearestName } from "../nearest-name.ts";
-import type { Flag } from "./flag.ts";
 import { parseInteger } from "./flag-value.ts";
 import { flagsByName } from "./flags-table.ts";
 import type { Problem, Setting, Settings } from "./setting.ts";

@@ -1,6 +1,6 @@
 // Parses flag values. The syntax is Go's, for compatibility with existing etcd scripts and configuration files.
 import { parseDurationMs, parseSizeBytes, splitList } from "../../../server/lib/user-input.ts";
-import type { Flag, FlagType } from "./flag.ts";
+import type { Flag, FlagType } from "../flag.ts";
 
 const trueTexts = ["1", "t", "T", "TRUE", "true", "True"];
 const falseTexts = ["0", "f", "F", "FALSE", "false", "False"];

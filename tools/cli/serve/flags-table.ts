@@ -1,6 +1,22 @@
 // Declares every server flag: those of etcd from 3.5 to its main branch, with etcd 3.6's defaults, and Quorate's own.
 // parse-flags.ts parses them, and resolve-config.ts turns them into a configuration.
-import { type Flag, type FlagGroup, ignored, noEffect, renamed, unsupported, used } from "./flag.ts";
+import { namespaceFlag, servicePrefixFlag } from "../client/global-flags.ts";
+import { type Flag, flag } from "../flag.ts";
+import { consoleFlags, registryFlags } from "../sidecar-flags.ts";
+import { ignored, noEffect, renamed, unsupported } from "./etcd-flag.ts";
+
+interface FlagGroup {
+  readonly title: string;
+  readonly flags: readonly Flag[];
+}
+
+/** Derives a member's flag from that of a sidecar's command. A list stays text, which only the sidecar splits. */
+const sidecarFlag = (sidecar: "console" | "registry", own: Flag, help: string): Flag => ({
+  ...own,
+  name: `${sidecar}-${own.name}`,
+  type: own.type === "list" ? "string" : own.type,
+  help,
+});
 
 const freeText = { isFreeText: true } as const;
 const noOwnCalls = "a member never connects to its own client port";
@@ -17,123 +33,92 @@ export const flagGroups: readonly FlagGroup[] = [
   {
     title: "Member and storage",
     flags: [
-      used("name", "string", "default", "Human-readable name of this member."),
-      used("data-dir", "string", "<name>.quorate", "Path to the data directory."),
-      used("wal-dir", "string", "", "Path to a dedicated WAL directory. By default the WAL is inside --data-dir."),
+      flag.string("name", "Human-readable name of this member.", "default"),
+      flag.string("data-dir", "Path to the data directory.", "<name>.quorate"),
+      flag.string("wal-dir", "Path to a dedicated WAL directory. By default the WAL is inside --data-dir."),
       noEffect(
-        "snapshot-count",
-        "integer",
-        "10000",
-        "Number of committed entries between snapshots.",
+        flag.integer("snapshot-count", "Number of committed entries between snapshots.", "10000"),
         "the store is flushed by size and time instead",
       ),
-      used("snapshot-catchup-entries", "integer", "5000", "Number of log entries retained for slow followers."),
-      noEffect("max-snapshots", "integer", "5", "Maximum number of snapshot files to retain.", noFiles),
-      noEffect("max-wals", "integer", "5", "Maximum number of WAL files to retain.", noFiles),
-      used("heartbeat-interval", "integer", "100", "Heartbeat interval in milliseconds."),
-      used("election-timeout", "integer", "1000", "Election timeout in milliseconds."),
+      flag.integer("snapshot-catchup-entries", "Number of log entries retained for slow followers.", "5000"),
+      noEffect(flag.integer("max-snapshots", "Maximum number of snapshot files to retain.", "5"), noFiles),
+      noEffect(flag.integer("max-wals", "Maximum number of WAL files to retain.", "5"), noFiles),
+      flag.integer("heartbeat-interval", "Heartbeat interval in milliseconds.", "100"),
+      flag.integer("election-timeout", "Election timeout in milliseconds.", "1000"),
       noEffect(
-        "initial-election-tick-advance",
-        "boolean",
-        "true",
-        "Fast-forward election ticks at startup.",
+        flag.boolean("initial-election-tick-advance", "Fast-forward election ticks at startup.", "true"),
         ownTiming,
       ),
-      used(
+      flag.urls(
         "listen-client-urls",
-        "urls",
-        "http://localhost:2379",
         "Comma-separated URLs to listen on for client traffic. A single member that serve starts on loopback needs no other URL flag: it advertises these, and its peer port is the next port.",
+        "http://localhost:2379",
       ),
-      used("listen-peer-urls", "urls", "http://localhost:2380", "Comma-separated URLs to listen on for peer traffic."),
-      used(
+      flag.urls("listen-peer-urls", "Comma-separated URLs to listen on for peer traffic.", "http://localhost:2380"),
+      flag.urls(
         "listen-client-http-urls",
-        "urls",
-        "",
         "Comma-separated URLs for HTTP client traffic. If set, --listen-client-urls serves only gRPC.",
       ),
-      used("listen-metrics-urls", "urls", "", "Additional URLs that serve /metrics and the health endpoints."),
-      noEffect("memory-mlock", "boolean", "false", "Lock the process memory to prevent swapping.", noMemoryLock),
-      used(
+      flag.urls("listen-metrics-urls", "Additional URLs that serve /metrics and the health endpoints."),
+      noEffect(flag.boolean("memory-mlock", "Lock the process memory to prevent swapping."), noMemoryLock),
+      flag.size(
         "memory-budget-bytes",
-        "size",
-        "0",
         "Memory budget, at least 128MiB. 0 uses 3/4 of the cgroup limit, or half of the RAM.",
       ),
-      used(
+      flag.size(
         "quota-backend-bytes",
-        "size",
-        "0",
         "Storage quota, such as 8GiB. 0 uses 2 GiB; a negative value disables the quota.",
       ),
-      noEffect("backend-bbolt-freelist-type", "string", "map", "Freelist type of bbolt.", ownStore, {
-        choices: ["map", "array"],
-      }),
-      noEffect("backend-batch-interval", "duration", "0s", "Maximum time between backend commits.", ownStore),
-      noEffect("backend-batch-limit", "integer", "0", "Maximum number of operations per backend commit.", ownStore),
-      used(
+      noEffect(
+        flag.string("backend-bbolt-freelist-type", "Freelist type of bbolt.", "map", { choices: ["map", "array"] }),
+        ownStore,
+      ),
+      noEffect(flag.duration("backend-batch-interval", "Maximum time between backend commits."), ownStore),
+      noEffect(flag.integer("backend-batch-limit", "Maximum number of operations per backend commit."), ownStore),
+      flag.integer(
         "bootstrap-defrag-threshold-megabytes",
-        "integer",
-        "0",
         "Defragment at startup if at least this many megabytes can be freed. 0 disables it.",
       ),
       noEffect(
-        "unsafe-no-fsync",
-        "boolean",
-        "false",
-        "Disable fsync.",
+        flag.boolean("unsafe-no-fsync", "Disable fsync."),
         "writes are always fsynced before they are acknowledged",
       ),
-      used(
+      flag.boolean(
         "force-new-cluster",
-        "boolean",
-        "false",
         "Start a new one-member cluster from this member's data, removing all other members. Revokes sessions, bumps the revision and compacts the history.",
       ),
-      used(
+      flag.duration(
         "max-session-ttl",
-        "duration",
-        "60s",
         "Longest TTL of a session that holds locks. --force-new-cluster and --initial-snapshot wait for it before serving; 0 skips the wait.",
+        "60s",
       ),
     ],
   },
   {
     title: "Requests and transport",
     flags: [
-      used("max-txn-ops", "integer", "128", "Maximum number of operations in a transaction."),
-      used("max-request-bytes", "size", "1572864", "Maximum client request size, up to 32MiB."),
-      used(
+      flag.integer("max-txn-ops", "Maximum number of operations in a transaction.", "128"),
+      flag.size("max-request-bytes", "Maximum client request size, up to 32MiB.", "1572864"),
+      flag.integer(
         "max-concurrent-streams",
-        "integer",
-        "4294967295",
         "Maximum number of concurrent streams per client connection, capped at 10000.",
+        "4294967295",
       ),
-      used("grpc-keepalive-min-time", "duration", "5s", "Minimum interval allowed between a client's pings."),
-      used("grpc-keepalive-interval", "duration", "2h0m0s", "Idle time after which the server pings a client."),
-      used(
-        "grpc-keepalive-timeout",
-        "duration",
-        "20s",
-        "Time to wait for a ping response before closing the connection.",
-      ),
-      used("socket-reuse-port", "boolean", "false", "Set SO_REUSEPORT on listeners."),
+      flag.duration("grpc-keepalive-min-time", "Minimum interval allowed between a client's pings.", "5s"),
+      flag.duration("grpc-keepalive-interval", "Idle time after which the server pings a client.", "2h0m0s"),
+      flag.duration("grpc-keepalive-timeout", "Time to wait for a ping response before closing the connection.", "20s"),
+      flag.boolean("socket-reuse-port", "Set SO_REUSEPORT on listeners."),
       noEffect(
-        "socket-reuse-address",
-        "boolean",
-        "false",
-        "Set SO_REUSEADDR on listeners.",
+        flag.boolean("socket-reuse-address", "Set SO_REUSEADDR on listeners."),
         "Node.js always sets SO_REUSEADDR",
       ),
-      noEffect("raft-read-timeout", "duration", "5s", "Read timeout of peer connections.", ownTiming),
-      noEffect("raft-write-timeout", "duration", "5s", "Write timeout of peer connections.", ownTiming),
-      used("enable-grpc-gateway", "boolean", "true", "Serve the v3 API as JSON over HTTP."),
-      used("enable-v2", "boolean", "false", "Serve the v2 keys API at /v2/keys."),
-      used("cors", "list", "", "Comma-separated origins whose web pages may send HTTP requests, or * for any."),
-      used(
+      noEffect(flag.duration("raft-read-timeout", "Read timeout of peer connections.", "5s"), ownTiming),
+      noEffect(flag.duration("raft-write-timeout", "Write timeout of peer connections.", "5s"), ownTiming),
+      flag.boolean("enable-grpc-gateway", "Serve the v3 API as JSON over HTTP.", "true"),
+      flag.boolean("enable-v2", "Serve the v2 keys API at /v2/keys."),
+      flag.list("cors", "Comma-separated origins whose web pages may send HTTP requests, or * for any."),
+      flag.list(
         "host-whitelist",
-        "list",
-        "",
         "The only Host header values accepted in plaintext HTTP requests, or * for any. By default, unknown public names are rejected on loopback and from browsers.",
       ),
     ],
@@ -141,400 +126,281 @@ export const flagGroups: readonly FlagGroup[] = [
   {
     title: "Clustering",
     flags: [
-      used(
+      flag.urls(
         "advertise-client-urls",
-        "urls",
-        "http://localhost:2379",
         "Client URLs to advertise to the cluster and to clients.",
+        "http://localhost:2379",
       ),
-      used(
-        "initial-advertise-peer-urls",
-        "urls",
-        "http://localhost:2380",
-        "Peer URLs to advertise to the other members.",
-      ),
-      used(
+      flag.urls("initial-advertise-peer-urls", "Peer URLs to advertise to the other members.", "http://localhost:2380"),
+      flag.list(
         "initial-cluster",
-        "list",
-        "<name>=<initial-advertise-peer-urls>",
         "Initial cluster members, as name=url,name=url,...",
+        "<name>=<initial-advertise-peer-urls>",
       ),
-      used("initial-cluster-state", "string", "new", "Whether to bootstrap a new cluster or join an existing one.", {
+      flag.string("initial-cluster-state", "Whether to bootstrap a new cluster or join an existing one.", "new", {
         choices: ["new", "existing"],
       }),
-      used(
+      flag.string(
         "initial-cluster-token",
-        "string",
-        "etcd-cluster",
         "Token that distinguishes clusters at bootstrap. The cluster ID is derived from it.",
+        "etcd-cluster",
       ),
-      used("strict-reconfig-check", "boolean", "true", "Reject membership changes that would cause quorum loss."),
-      used(
-        "pre-vote",
-        "boolean",
-        "true",
-        "Enable Raft pre-vote, so that a partitioned member cannot disrupt the leader.",
-      ),
-      used("join", "list", "", "Comma-separated peer URLs of a cluster to join if the data directory is empty."),
-      used("token", "string", "", "Join token for --join; required if the cluster uses auth or TLS.", freeText),
-      used("token-file", "string", "", "Path of a file that contains the join token."),
-      used(
+      flag.boolean("strict-reconfig-check", "Reject membership changes that would cause quorum loss.", "true"),
+      flag.boolean("pre-vote", "Enable Raft pre-vote, so that a partitioned member cannot disrupt the leader.", "true"),
+      flag.list("join", "Comma-separated peer URLs of a cluster to join if the data directory is empty."),
+      flag.string("token", "Join token for --join; required if the cluster uses auth or TLS.", "", freeText),
+      flag.string("token-file", "Path of a file that contains the join token."),
+      flag.string(
         "rejoin-file",
-        "string",
-        "",
         'File outside the data volume with which a wiped member rejoins, or "none"; by default in ~/.local/state/quorate.',
       ),
-      used(
+      flag.string(
         "initial-snapshot",
-        "string",
-        "",
         "Snapshot file, backup directory or s3:// URL to restore if no member of --initial-cluster has data.",
       ),
-      used(
+      flag.string(
         "kubernetes-statefulset",
-        "string",
-        "",
         "Name of this pod's StatefulSet. The cluster shrinks with it, and is never bootstrapped in it twice.",
       ),
-      used(
+      flag.duration(
         "auto-remove-members-after",
-        "duration",
-        "0s",
         "Remove a voter that is unreachable for this long, down to the size set by `member resize`; 0 means never.",
       ),
-      used(
+      flag.list(
         "moved-members",
-        "list",
-        "",
         "New peer URLs, as ID=URL pairs, after so many addresses have changed that the quorum is lost; `doctor` prints them.",
       ),
-      used("max-learners", "integer", "1", "Maximum number of learners in the cluster."),
-      used(
+      flag.integer("max-learners", "Maximum number of learners in the cluster.", "1"),
+      flag.integer(
         "max-feature-version",
-        "integer",
-        "0",
         "Highest cluster feature version to accept, to keep a rollback possible; 0 means no limit.",
       ),
-      used("discovery-srv", "string", "", "Domain whose SRV records are used to discover peers at bootstrap."),
-      used("discovery-srv-name", "string", "", "Suffix of the SRV service name."),
-      noEffect("discovery-fallback", "string", "exit", "Behavior when discovery fails.", noFallback, {
-        choices: ["exit", "proxy"],
-      }),
-      used(
+      flag.string("discovery-srv", "Domain whose SRV records are used to discover peers at bootstrap."),
+      flag.string("discovery-srv-name", "Suffix of the SRV service name."),
+      noEffect(
+        flag.string("discovery-fallback", "Behavior when discovery fails.", "exit", { choices: ["exit", "proxy"] }),
+        noFallback,
+      ),
+      flag.string(
         "discovery-token",
-        "string",
-        "",
         "Token under which the members of the new cluster register in the discovery service.",
       ),
-      used(
+      flag.list(
         "discovery-endpoints",
-        "list",
-        "",
         "Comma-separated client URLs of an existing cluster, used to discover peers at bootstrap.",
       ),
-      used("discovery-dial-timeout", "duration", "2s", "Dial timeout for the discovery service."),
-      used("discovery-request-timeout", "duration", "5s", "Request timeout for the discovery service."),
-      used(
-        "discovery-keepalive-time",
-        "duration",
-        "2s",
-        "Idle time before a keepalive probe to the discovery service.",
-      ),
-      used("discovery-keepalive-timeout", "duration", "6s", "Keepalive timeout for the discovery service."),
-      used(
+      flag.duration("discovery-dial-timeout", "Dial timeout for the discovery service.", "2s"),
+      flag.duration("discovery-request-timeout", "Request timeout for the discovery service.", "5s"),
+      flag.duration("discovery-keepalive-time", "Idle time before a keepalive probe to the discovery service.", "2s"),
+      flag.duration("discovery-keepalive-timeout", "Keepalive timeout for the discovery service.", "6s"),
+      flag.boolean(
         "discovery-insecure-transport",
-        "boolean",
-        "true",
         "Use plaintext for discovery endpoints that have no URL scheme.",
+        "true",
       ),
-      used(
-        "discovery-insecure-skip-tls-verify",
-        "boolean",
-        "false",
-        "Skip verification of the discovery service's certificate.",
-      ),
-      used("discovery-cert", "string", "", "Client certificate file for the discovery service."),
-      used("discovery-key", "string", "", "Private key file for --discovery-cert."),
-      used("discovery-cacert", "string", "", "CA bundle for verifying the discovery service's certificate."),
-      used("discovery-user", "string", "", "Username or username:password for the discovery service.", freeText),
-      used("discovery-password", "string", "", "Password for --discovery-user.", freeText),
-      unsupported("discovery", "string", "", "URL of a v2 discovery service.", noOldDiscovery),
-      noEffect("discovery-proxy", "string", "", "HTTP proxy for the v2 discovery service.", noOldDiscovery),
+      flag.boolean("discovery-insecure-skip-tls-verify", "Skip verification of the discovery service's certificate."),
+      flag.string("discovery-cert", "Client certificate file for the discovery service."),
+      flag.string("discovery-key", "Private key file for --discovery-cert."),
+      flag.string("discovery-cacert", "CA bundle for verifying the discovery service's certificate."),
+      flag.string("discovery-user", "Username or username:password for the discovery service.", "", freeText),
+      flag.string("discovery-password", "Password for --discovery-user.", "", freeText),
+      unsupported(flag.string("discovery", "URL of a v2 discovery service."), noOldDiscovery),
+      noEffect(flag.string("discovery-proxy", "HTTP proxy for the v2 discovery service."), noOldDiscovery),
     ],
   },
   {
     title: "Compaction, corruption checks and features",
     flags: [
-      used(
+      flag.string(
         "auto-compaction-mode",
-        "string",
-        "periodic",
         "Whether --auto-compaction-retention is a time or a number of revisions.",
-        {
-          choices: ["periodic", "revision"],
-        },
+        "periodic",
+        { choices: ["periodic", "revision"] },
       ),
-      used(
+      flag.string(
         "auto-compaction-retention",
-        "string",
-        "",
         "History retained by auto-compaction: hours (8) or a duration (90m), or revisions in revision mode. 0 disables it. " +
           "If set, it replaces --history-retention, and history is never compacted early.",
       ),
-      used(
+      flag.duration(
         "history-retention",
-        "duration",
-        "24h",
         "How long history is retained. It is compacted earlier if the store approaches its quota.",
+        "24h",
       ),
-      used("auto-defrag", "boolean", "true", "Defragment, one member at a time, when half of the store stays unused."),
-      used(
+      flag.boolean("auto-defrag", "Defragment, one member at a time, when half of the store stays unused.", "true"),
+      flag.boolean(
         "auto-disarm",
-        "boolean",
-        "true",
         "Disarm NOSPACE below 90% of the quota, and CORRUPT once all voters are intact and agree.",
+        "true",
       ),
       noEffect(
-        "compaction-batch-limit",
-        "integer",
-        "0",
-        "Maximum number of revisions deleted per compaction batch.",
+        flag.integer("compaction-batch-limit", "Maximum number of revisions deleted per compaction batch."),
         "compaction always runs incrementally",
       ),
       noEffect(
-        "compaction-sleep-interval",
-        "duration",
-        "0s",
-        "Delay between compaction batches.",
+        flag.duration("compaction-sleep-interval", "Delay between compaction batches."),
         "compaction always runs incrementally",
       ),
-      used(
+      flag.duration(
         "corrupt-check-time",
-        "duration",
-        "1h0m0s",
         "Interval between corruption checks, which compare the members' hashes. 0s disables them.",
+        "1h0m0s",
       ),
-      used(
+      flag.duration(
         "compact-hash-check-time",
-        "duration",
-        "1m0s",
         "Interval between comparisons of the members' compaction hashes.",
+        "1m0s",
       ),
-      used(
+      flag.duration(
         "watch-progress-notify-interval",
-        "duration",
-        "0s",
         "Interval between progress notifications on idle watches. 0 uses 10m.",
       ),
-      noEffect("downgrade-check-time", "duration", "5s", "Interval between downgrade status checks.", notYet),
-      used("feature-gates", "list", "", "Feature gates to enable or disable, as Name=true,Name=false,..."),
+      noEffect(flag.duration("downgrade-check-time", "Interval between downgrade status checks.", "5s"), notYet),
+      flag.list("feature-gates", "Feature gates to enable or disable, as Name=true,Name=false,..."),
       noEffect(
-        "v2-deprecation",
-        "string",
-        "write-only",
-        "Deprecation stage of the v2 store.",
-        "there is no separate v2 store",
-        {
+        flag.string("v2-deprecation", "Deprecation stage of the v2 store.", "write-only", {
           choices: ["not-yet", "write-only", "write-only-drop-data", "gone"],
-        },
+        }),
+        "there is no separate v2 store",
       ),
     ],
   },
   {
     title: "Backups",
     flags: [
-      used(
+      flag.string(
         "backup-location",
-        "string",
-        "",
         "Directory or s3://bucket/prefix for scheduled backups; add ?endpoint=URL for other S3 servers. " +
           "With managed certificates, the default is <data-dir>/backups. `none` disables them.",
       ),
-      used("backup-interval", "duration", "1h", "Time between scheduled backups; 12h in the default location."),
-      used("max-backups", "integer", "72", "Number of scheduled backups that are retained; 5 in the default location."),
+      flag.duration("backup-interval", "Time between scheduled backups; 12h in the default location.", "1h"),
+      flag.integer("max-backups", "Number of scheduled backups that are retained; 5 in the default location.", "72"),
     ],
   },
   {
     title: "TLS and authentication",
     flags: [
-      used("cert-file", "string", "", "Server certificate file for client connections."),
-      used("key-file", "string", "", "Private key file for --cert-file."),
-      used(
-        "client-cert-auth",
-        "boolean",
-        "false",
-        "Require clients to present a certificate signed by --trusted-ca-file.",
-      ),
+      flag.string("cert-file", "Server certificate file for client connections."),
+      flag.string("key-file", "Private key file for --cert-file."),
+      flag.boolean("client-cert-auth", "Require clients to present a certificate signed by --trusted-ca-file."),
       noEffect(
-        "client-cert-file",
-        "string",
-        "",
-        "Client certificate file for connections to this member's client port.",
+        flag.string("client-cert-file", "Client certificate file for connections to this member's client port."),
         noOwnCalls,
       ),
-      noEffect("client-key-file", "string", "", "Private key file for --client-cert-file.", noOwnCalls),
-      used("client-crl-file", "string", "", "Certificate revocation list (CRL) file for client certificates."),
-      used("client-cert-allowed-cn", "list", "", "Common Names allowed in client certificates."),
-      used("client-cert-allowed-hostname", "list", "", "Hostnames allowed in client certificates."),
-      used("trusted-ca-file", "string", "", "CA bundle for verifying client certificates."),
-      used("auto-tls", "boolean", "false", "Generate a self-signed certificate for client connections."),
-      used("peer-cert-file", "string", "", "Server certificate file for peer connections."),
-      used("peer-key-file", "string", "", "Private key file for --peer-cert-file."),
-      used(
-        "peer-client-cert-auth",
-        "boolean",
-        "false",
-        "Require peers to present a certificate signed by --peer-trusted-ca-file.",
-      ),
-      used(
+      noEffect(flag.string("client-key-file", "Private key file for --client-cert-file."), noOwnCalls),
+      flag.string("client-crl-file", "Certificate revocation list (CRL) file for client certificates."),
+      flag.list("client-cert-allowed-cn", "Common Names allowed in client certificates."),
+      flag.list("client-cert-allowed-hostname", "Hostnames allowed in client certificates."),
+      flag.string("trusted-ca-file", "CA bundle for verifying client certificates."),
+      flag.boolean("auto-tls", "Generate a self-signed certificate for client connections."),
+      flag.string("peer-cert-file", "Server certificate file for peer connections."),
+      flag.string("peer-key-file", "Private key file for --peer-cert-file."),
+      flag.boolean("peer-client-cert-auth", "Require peers to present a certificate signed by --peer-trusted-ca-file."),
+      flag.string(
         "peer-client-cert-file",
-        "string",
-        "",
         "Client certificate file for outgoing peer connections. Defaults to --peer-cert-file.",
       ),
-      used("peer-client-key-file", "string", "", "Private key file for --peer-client-cert-file."),
-      used("peer-trusted-ca-file", "string", "", "CA bundle for verifying peer certificates."),
-      used("peer-cert-allowed-cn", "list", "", "Common Names allowed in peer certificates."),
-      used("peer-cert-allowed-hostname", "list", "", "Hostnames allowed in peer certificates."),
-      used("peer-auto-tls", "boolean", "false", "Generate a self-signed certificate for peer connections."),
-      used("peer-crl-file", "string", "", "Certificate revocation list (CRL) file for peer certificates."),
-      used(
+      flag.string("peer-client-key-file", "Private key file for --peer-client-cert-file."),
+      flag.string("peer-trusted-ca-file", "CA bundle for verifying peer certificates."),
+      flag.list("peer-cert-allowed-cn", "Common Names allowed in peer certificates."),
+      flag.list("peer-cert-allowed-hostname", "Hostnames allowed in peer certificates."),
+      flag.boolean("peer-auto-tls", "Generate a self-signed certificate for peer connections."),
+      flag.string("peer-crl-file", "Certificate revocation list (CRL) file for peer certificates."),
+      flag.boolean(
         "peer-skip-client-san-verification",
-        "boolean",
-        "false",
         "Do not check a peer's source address against the SANs of its certificate.",
       ),
-      used(
+      flag.string(
         "pki-dir",
-        "string",
-        "",
         "Directory of the managed CAs and certificates. Defaults to <data-dir>.pki with `init` or its join tokens.",
       ),
-      used(
+      flag.string(
         "shared-ca-dir",
-        "string",
-        "",
         "Directory from `cert create-ca` that all members share. Enables managed certificates and RBAC without `init` or a token.",
       ),
-      used("tls-san", "list", "", "Further host names or IP addresses for the managed certificate of the client port."),
-      used(
+      flag.list("tls-san", "Further host names or IP addresses for the managed certificate of the client port."),
+      flag.string(
         "advertise-host",
-        "string",
-        "",
         "Host in the default advertised URLs with managed certificates. Defaults to this machine's address.",
       ),
-      used("self-signed-cert-validity", "integer", "1", "Validity of generated self-signed certificates, in years."),
-      used("cipher-suites", "list", "", "Comma-separated TLS cipher suites to allow."),
-      used("tls-min-version", "string", "TLS1.2", "Minimum TLS version.", { choices: ["TLS1.2", "TLS1.3"] }),
-      used("tls-max-version", "string", "", "Maximum TLS version.", { choices: ["", "TLS1.2", "TLS1.3"] }),
-      used("auth-token", "string", "simple", "Auth token type: simple, or jwt followed by its options."),
-      used("auth-token-ttl", "integer", "300", "Idle time in seconds after which a simple token expires."),
-      used("bcrypt-cost", "integer", "10", "bcrypt cost factor for password hashes, from 4 to 31."),
+      flag.integer("self-signed-cert-validity", "Validity of generated self-signed certificates, in years.", "1"),
+      flag.list("cipher-suites", "Comma-separated TLS cipher suites to allow."),
+      flag.string("tls-min-version", "Minimum TLS version.", "TLS1.2", { choices: ["TLS1.2", "TLS1.3"] }),
+      flag.string("tls-max-version", "Maximum TLS version.", "", { choices: ["", "TLS1.2", "TLS1.3"] }),
+      flag.string("auth-token", "Auth token type: simple, or jwt followed by its options.", "simple"),
+      flag.integer("auth-token-ttl", "Idle time in seconds after which a simple token expires.", "300"),
+      flag.integer("bcrypt-cost", "bcrypt cost factor for password hashes, from 4 to 31.", "10"),
     ],
   },
   {
     title: "Logging, metrics and tracing",
     flags: [
-      used("logger", "string", "zap", "Logger type. Only zap (etcd's log format) is supported.", { choices: ["zap"] }),
-      used(
+      flag.string("logger", "Logger type. Only zap (etcd's log format) is supported.", "zap", { choices: ["zap"] }),
+      flag.list(
         "log-outputs",
-        "list",
-        "default",
         "Comma-separated log outputs: default (stderr), stderr, stdout or file paths.",
+        "default",
       ),
-      used("log-level", "string", "info", "Minimum log level.", {
+      flag.string("log-level", "Minimum log level.", "info", {
         choices: ["debug", "info", "warn", "error", "panic", "fatal"],
       }),
-      used(
+      flag.string(
         "log-format",
-        "string",
-        "json",
         "Log format. If unset, a terminal gets human-readable output instead of JSON.",
-        {
-          choices: ["json", "console"],
-        },
+        "json",
+        { choices: ["json", "console"] },
       ),
-      used(
-        "enable-log-rotation",
-        "boolean",
-        "false",
-        "Rotate the log file by size. Requires a single file in --log-outputs.",
-      ),
-      used(
+      flag.boolean("enable-log-rotation", "Rotate the log file by size. Requires a single file in --log-outputs."),
+      flag.string(
         "log-rotation-config-json",
-        "string",
-        '{"maxsize": 100, "maxage": 0, "maxbackups": 0, "localtime": false, "compress": false}',
         "Log rotation settings: maxsize in megabytes, maxage in days, maxbackups, localtime and compress.",
+        '{"maxsize": 100, "maxage": 0, "maxbackups": 0, "localtime": false, "compress": false}',
         freeText,
       ),
-      used(
+      flag.string(
         "audit-log",
-        "string",
-        "default",
         "Destination of audit events: default (the server log), off, or stdout, stderr or a file path for JSON lines.",
+        "default",
       ),
-      used(
+      flag.boolean(
         "audit-log-writes",
-        "boolean",
-        "false",
         "Audit all writes of keys and leases, not only range deletes. Values are never logged.",
       ),
-      used(
+      flag.duration(
         "warning-unary-request-duration",
-        "duration",
-        "300ms",
         "Log a warning for unary requests that take longer than this.",
+        "300ms",
       ),
-      used(
+      flag.duration(
         "warning-apply-duration",
-        "duration",
-        "100ms",
         "Log a warning for entries that take longer than this to apply.",
+        "100ms",
       ),
       noEffect(
-        "metrics",
-        "string",
-        "basic",
-        "Level of detail of the exported metrics.",
-        "all metrics are always exported",
-        {
+        flag.string("metrics", "Level of detail of the exported metrics.", "basic", {
           choices: ["basic", "extensive"],
-        },
+        }),
+        "all metrics are always exported",
       ),
-      used("enable-pprof", "boolean", "false", "Serve pprof profiles at /debug/pprof/."),
+      flag.boolean("enable-pprof", "Serve pprof profiles at /debug/pprof/."),
       noEffect(
-        "enable-distributed-tracing",
-        "boolean",
-        "false",
-        "Enable OpenTelemetry tracing.",
+        flag.boolean("enable-distributed-tracing", "Enable OpenTelemetry tracing."),
         "server-side tracing is not implemented",
       ),
       noEffect(
-        "distributed-tracing-address",
-        "string",
-        "localhost:4317",
-        "Address of the trace collector.",
+        flag.string("distributed-tracing-address", "Address of the trace collector.", "localhost:4317"),
         "server-side tracing is not implemented",
       ),
       noEffect(
-        "distributed-tracing-service-name",
-        "string",
-        "etcd",
-        "Service name reported in traces.",
+        flag.string("distributed-tracing-service-name", "Service name reported in traces.", "etcd"),
         "server-side tracing is not implemented",
       ),
       noEffect(
-        "distributed-tracing-instance-id",
-        "string",
-        "",
-        "Instance ID reported in traces.",
+        flag.string("distributed-tracing-instance-id", "Instance ID reported in traces."),
         "server-side tracing is not implemented",
       ),
       noEffect(
-        "distributed-tracing-sampling-rate",
-        "integer",
-        "0",
-        "Number of spans sampled per million.",
+        flag.integer("distributed-tracing-sampling-rate", "Number of spans sampled per million."),
         "server-side tracing is not implemented",
       ),
     ],
@@ -542,100 +408,80 @@ export const flagGroups: readonly FlagGroup[] = [
   {
     title: "Sidecars",
     flags: [
-      used("console", "boolean", "false", "Run the web console alongside the member."),
-      used(
-        "console-addr",
-        "string",
-        "127.0.0.1:2390",
-        "Listen address of the web console. Off loopback, it serves HTTPS.",
-      ),
-      used(
-        "console-cert-file",
-        "string",
-        "",
+      flag.boolean("console", "Run the web console alongside the member."),
+      sidecarFlag("console", consoleFlags.addr, "Listen address of the web console. Off loopback, it serves HTTPS."),
+      sidecarFlag(
+        "console",
+        consoleFlags.certFile,
         "Certificate of the web console. Default off loopback: that of the client port.",
       ),
-      used("console-key-file", "string", "", "Private key for --console-cert-file."),
-      used(
-        "console-plaintext",
-        "boolean",
-        "false",
+      sidecarFlag("console", consoleFlags.keyFile, "Private key for --console-cert-file."),
+      sidecarFlag(
+        "console",
+        consoleFlags.plaintext,
         "Serve the web console over HTTP, as behind a proxy that terminates TLS.",
       ),
-      used("console-write", "boolean", "false", "Run the web console with write access. Implies --console."),
-      used(
-        "console-namespace",
-        "string",
-        "",
+      sidecarFlag("console", consoleFlags.write, "Run the web console with write access. Implies --console."),
+      sidecarFlag(
+        "console",
+        namespaceFlag,
         "Namespace that the web console shows, such as staging/. Implies --console.",
       ),
-      used(
-        "registry-namespace",
-        "string",
-        "",
+      sidecarFlag(
+        "registry",
+        namespaceFlag,
         "Namespace that DNS, the Consul API, xDS and the checker serve, such as staging/.",
       ),
-      used(
-        "service-prefix",
-        "string",
-        "services/",
-        "Key prefix of the service registry, for the web console, DNS, the Consul API, xDS and the checker; or none.",
-      ),
-      used(
-        "registry-dns-addr",
-        "string",
-        "",
+      {
+        ...servicePrefixFlag,
+        help: "Key prefix of the service registry, for the web console, DNS, the Consul API, xDS and the checker; or none.",
+      },
+      sidecarFlag(
+        "registry",
+        registryFlags.dnsAddr,
         "Address on which to serve the service registry over DNS, such as 127.0.0.1:8600.",
       ),
-      used(
-        "registry-http-addr",
-        "string",
-        "",
+      sidecarFlag(
+        "registry",
+        registryFlags.httpAddr,
         "Address on which to serve the Consul API and Prometheus service discovery, such as 127.0.0.1:8500.",
       ),
-      used(
-        "registry-xds-addr",
-        "string",
-        "",
+      sidecarFlag(
+        "registry",
+        registryFlags.xdsAddr,
         "Address on which to serve the service registry over xDS, for gRPC clients and Envoy, such as 127.0.0.1:8502.",
       ),
-      used(
-        "registry-server-urls",
-        "string",
-        "",
+      sidecarFlag(
+        "registry",
+        registryFlags.serverUrls,
         "Comma-separated URLs of the HTTP APIs of all registry servers. A stale server fails DNS queries and /routable while one of them is current.",
       ),
-      used(
-        "registry-cert-file",
-        "string",
-        "",
+      sidecarFlag(
+        "registry",
+        registryFlags.certFile,
         "Server certificate file for --registry-http-addr and --registry-xds-addr. Enables TLS.",
       ),
-      used("registry-key-file", "string", "", "Private key file for --registry-cert-file."),
-      used("registry-domain", "string", "quorate", "DNS domain of registered services."),
-      used("registry-max-udp-payload-bytes", "size", "1232", "Maximum size of a DNS response over UDP."),
-      used(
-        "registry-check-allow",
-        "string",
-        "",
+      sidecarFlag("registry", registryFlags.keyFile, "Private key file for --registry-cert-file."),
+      sidecarFlag("registry", registryFlags.domain, "DNS domain of registered services."),
+      sidecarFlag("registry", registryFlags.maxUdpPayloadBytes, "Maximum size of a DNS response over UDP."),
+      sidecarFlag(
+        "registry",
+        registryFlags.checkAllow,
         "Comma-separated NETWORK:PORTS that health checks may probe, such as 10.0.0.0/8:8080, or none. Runs the checker (experimental).",
       ),
-      used(
-        "registry-consul-register",
-        "boolean",
-        "false",
+      sidecarFlag(
+        "registry",
+        registryFlags.consulRegister,
         "Let Consul clients register services (experimental). Requires --registry-http-addr and --registry-check-allow.",
       ),
-      used(
-        "registry-consul-advertise-addr",
-        "string",
-        "",
+      sidecarFlag(
+        "registry",
+        registryFlags.consulAdvertiseAddr,
         "IP address of this host, for Consul clients that run on it. By default it is detected. Requires --registry-http-addr.",
       ),
-      used(
-        "registry-consul-kv-prefix",
-        "string",
-        "",
+      sidecarFlag(
+        "registry",
+        registryFlags.consulKvPrefix,
         "Comma-separated key prefixes that Consul clients may read, or * for all keys. Requires --registry-http-addr.",
       ),
     ],
@@ -643,9 +489,9 @@ export const flagGroups: readonly FlagGroup[] = [
   {
     title: "Other",
     flags: [
-      used("config-file", "string", "", "Path to a YAML configuration file in etcd's format."),
-      used("version", "boolean", "false", "Print the version and exit.", { isCommandLineOnly: true }),
-      used("help", "boolean", "false", "Print this help and exit.", { isCommandLineOnly: true }),
+      flag.string("config-file", "Path to a YAML configuration file in etcd's format."),
+      flag.boolean("version", "Print the version and exit.", "false", { isCommandLineOnly: true }),
+      flag.boolean("help", "Print this help and exit.", "false", { isCommandLineOnly: true }),
     ],
   },
 ];
@@ -679,15 +525,19 @@ export const olderFlags: readonly Flag[] = [
   renamed("experimental-warning-apply-duration", "duration", "warning-apply-duration"),
   renamed("experimental-warning-unary-request-duration", "duration", "warning-unary-request-duration"),
   renamed("experimental-watch-progress-notify-interval", "duration", "watch-progress-notify-interval"),
-  noEffect("experimental-enable-v2v3", "string", "", "Serve the v2 API from the v3 store.", noV2),
-  unsupported("proxy", "string", "off", "Run as a v2 proxy instead of a member.", noProxy, {
-    choices: ["off", "readonly", "on"],
-  }),
-  noEffect("proxy-failure-wait", "integer", "5000", "Failure wait of the v2 proxy, in milliseconds.", noProxy),
-  noEffect("proxy-refresh-interval", "integer", "30000", "Refresh interval of the v2 proxy, in milliseconds.", noProxy),
-  noEffect("proxy-dial-timeout", "integer", "1000", "Dial timeout of the v2 proxy, in milliseconds.", noProxy),
-  noEffect("proxy-write-timeout", "integer", "5000", "Write timeout of the v2 proxy, in milliseconds.", noProxy),
-  noEffect("proxy-read-timeout", "integer", "0", "Read timeout of the v2 proxy, in milliseconds.", noProxy),
+  noEffect(flag.string("experimental-enable-v2v3", "Serve the v2 API from the v3 store."), noV2),
+  unsupported(
+    flag.string("proxy", "Run as a v2 proxy instead of a member.", "off", { choices: ["off", "readonly", "on"] }),
+    noProxy,
+  ),
+  noEffect(flag.integer("proxy-failure-wait", "Failure wait of the v2 proxy, in milliseconds.", "5000"), noProxy),
+  noEffect(
+    flag.integer("proxy-refresh-interval", "Refresh interval of the v2 proxy, in milliseconds.", "30000"),
+    noProxy,
+  ),
+  noEffect(flag.integer("proxy-dial-timeout", "Dial timeout of the v2 proxy, in milliseconds.", "1000"), noProxy),
+  noEffect(flag.integer("proxy-write-timeout", "Write timeout of the v2 proxy, in milliseconds.", "5000"), noProxy),
+  noEffect(flag.integer("proxy-read-timeout", "Read timeout of the v2 proxy, in milliseconds."), noProxy),
 ];
 
 /** Obsolete flags that etcd accepts and ignores. */
@@ -710,7 +560,7 @@ export const ignoredFlags: readonly Flag[] = [
 ].map(ignored);
 
 export const flagsByName: ReadonlyMap<string, Flag> = new Map(
-  [...flagGroups.flatMap(({ flags }) => flags), ...olderFlags, ...ignoredFlags].map((flag) => [flag.name, flag]),
+  [...flagGroups.flatMap(({ flags }) => flags), ...olderFlags, ...ignoredFlags].map((each) => [each.name, each]),
 );
 
 /** One of etcd's feature gates, with its default and stage. */

@@ -1,7 +1,7 @@
 // Renders `quorate serve --help` and `quorate init --help`.
 import { init } from "../commands/init.ts";
+import type { Flag } from "../flag.ts";
 import { addFlagHelp, createYargs } from "../yargs.ts";
-import type { Flag } from "./flag.ts";
 import { featureGates, flagGroups, olderFlags } from "./flags-table.ts";
 
 /** Returns the help for the server flags. */

@@ -1,7 +1,7 @@
 // A flag value with its source, and the errors found while validating settings.
 
 import { redactUrl } from "../../../sdk/internal/redact-url.ts";
-import type { Flag } from "./flag.ts";
+import type { Flag } from "../flag.ts";
 
 /** Sources of settings, from highest to lowest precedence. */
 export const sources = ["command line", "QUORATE_ environment", "ETCD_ environment", "file", "image default"] as const;

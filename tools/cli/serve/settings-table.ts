@@ -3,8 +3,8 @@
 // contrast, a configuration file disables all other sources.
 
 import { describeStrayLineEnd, parseDurationMs, splitList } from "../../../server/lib/user-input.ts";
+import type { Flag } from "../flag.ts";
 import { nearestName } from "../nearest-name.ts";
-import type { Flag } from "./flag.ts";
 import { faultOf, isDefault, parseBoolean, parseInteger, parseSize } from "./flag-value.ts";
 import { featureGates, flagsByName } from "./flags-table.ts";
 import { formatAssignment, type Problem, type Setting, type SettingName, sources } from "./setting.ts";

@@ -19,9 +19,11 @@ import { caFileOf, leafFileOf } from "../../../server/pki/pki-paths.ts";
 import type { SidecarUser } from "../../../server/pki/sidecar-user.ts";
 import { canonicalDomain, defaultSkyDnsPrefix, isDomainName, isUdpPayloadSize } from "../../discovery/dns/records.ts";
 import type { Environment } from "../client/flag-values.ts";
-import { variablesOf } from "../client/global-flags.ts";
+import { namespaceFlag, servicePrefixFlag, variablesOf } from "../client/global-flags.ts";
+import type { Flag } from "../flag.ts";
 import { withoutCredentials } from "../process/credentials.ts";
 import { expectedServerUrls, isServerUrl } from "../server-urls.ts";
+import { consoleFlags, registryFlags } from "../sidecar-flags.ts";
 import { readHostPort } from "./flag-value.ts";
 import { flagsByName } from "./flags-table.ts";
 import type { Problem } from "./setting.ts";
@@ -211,9 +213,15 @@ function isServicePrefix(text: string): boolean {
   }
 }
 
-/** Passes the member's flag `prefix + name` as `--name`. An unset flag is omitted, so that the sidecar's variable applies. */
-const forward = (table: SettingsTable, name: string, prefix = ""): readonly string[] =>
-  table.setting(prefix + name) === undefined ? [] : [`--${name}=${table.string(prefix + name)}`];
+/** Passes the member's flags on to a sidecar's command. An unset flag is omitted, so that the sidecar's variable applies. */
+function forward(table: SettingsTable, sidecar: Sidecar["name"], flags: readonly Flag[]): readonly string[] {
+  const pass = (own: string, name: string): readonly string[] =>
+    table.setting(own) === undefined ? [] : [`--${name}=${table.string(own)}`];
+  return [
+    ...[...flags, namespaceFlag].flatMap(({ name }) => pass(`${sidecar}-${name}`, name)),
+    ...pass(servicePrefixFlag.name, servicePrefixFlag.name),
+  ];
+}
 
 async function isAllowList(text: string): Promise<boolean> {
   if (text === "") return true;
@@ -228,24 +236,19 @@ async function isAllowList(text: string): Promise<boolean> {
 }
 
 export function resolveSidecars(table: SettingsTable): readonly Sidecar[] {
-  const [dns, http] = [table.string("registry-dns-addr"), table.string("registry-http-addr")];
-  const consul = ["consul-register", "consul-advertise-addr", "consul-kv-prefix"];
-  const listeners = ["xds-addr", "cert-file", "key-file", "domain", "max-udp-payload-bytes"];
-  const names = ["namespace", ...listeners, "server-urls", "check-allow", ...consul];
-  const forwarded = names.flatMap((name) => forward(table, name, "registry-"));
-  forwarded.push(...forward(table, "service-prefix"));
+  return [...(hasConsole(table) ? [consoleOf(table)] : []), ...(hasRegistry(table) ? [registryOf(table)] : [])];
+}
+
+function registryOf(table: SettingsTable): Sidecar {
+  const isServed = (protocol: string): boolean => table.string(`registry-${protocol}-addr`) !== "";
+  const flags = [...forward(table, "registry", Object.values(registryFlags))];
   for (const [name, values] of [
     ["cors", table.list("cors")],
     ["allowed-hosts", allowedHostsOf(table)],
   ] as const) {
-    if (http !== "" && values.length > 0) forwarded.push(`--${name}=${values.join()}`);
+    if (isServed("http") && values.length > 0) flags.push(`--${name}=${values.join()}`);
   }
-  const registry: Sidecar = {
-    name: "registry",
-    flags: [`--dns-addr=${dns}`, `--http-addr=${http}`, ...forwarded],
-    listenerCount: [dns, http, table.string("registry-xds-addr")].filter((each) => each !== "").length,
-  };
-  return [...(hasConsole(table) ? [consoleOf(table)] : []), ...(hasRegistry(table) ? [registry] : [])];
+  return { name: "registry", flags, listenerCount: ["dns", "http", "xds"].filter(isServed).length };
 }
 
 /** Users reach a sidecar under the member's names. It rejects other names, to prevent DNS rebinding. */
@@ -255,29 +258,15 @@ const allowedHostsOf = (table: SettingsTable): readonly string[] => [
 ];
 
 function consoleOf(table: SettingsTable): Sidecar {
-  const [listenAddress, isPlaintext] = [table.string("console-addr"), table.boolean("console-plaintext")];
   const sharesCertificate =
     table.string("console-cert-file") === "" &&
-    !isPlaintext &&
-    !isLoopbackHost(readHostPort(listenAddress)?.host ?? "");
-  const [cert, key] = ["cert-file", "key-file"].map((name) =>
-    table.string(sharesCertificate ? name : `console-${name}`),
-  );
+    !table.boolean("console-plaintext") &&
+    !isLoopbackHost(readHostPort(table.string("console-addr"))?.host ?? "");
   const hosts = allowedHostsOf(table).filter((host) => host !== "*");
-  return {
-    name: "console",
-    flags: [
-      `--addr=${listenAddress}`,
-      `--write=${table.boolean("console-write")}`,
-      ...forward(table, "namespace", "console-"),
-      ...forward(table, "service-prefix"),
-      `--allowed-hosts=${hosts.join()}`,
-      `--plaintext=${isPlaintext}`,
-      `--cert-file=${cert}`,
-      `--key-file=${key}`,
-    ],
-    listenerCount: 1,
-  };
+  const flags = [...forward(table, "console", Object.values(consoleFlags)), `--allowed-hosts=${hosts.join()}`];
+  // The last value of a flag wins.
+  if (sharesCertificate) flags.push(...["cert-file", "key-file"].map((name) => `--${name}=${table.string(name)}`));
+  return { name: "console", flags, listenerCount: 1 };
 }
 
 const commandOf = { console: ["console"], registry: ["registry", "serve"] } as const;

@@ -9,9 +9,9 @@ import { QuorateError } from "../../../sdk/index.ts";
 import { parseServicePrefix } from "../../../sdk/internal/service-prefix.ts";
 import { isObject } from "../../../server/lib/json-fields.ts";
 import { shellQuote } from "../../../server/lib/shell-quote.ts";
-import { flag } from "../client/command-description.ts";
 import { badArguments, CommandError } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";
+import { flag } from "../flag.ts";
 
 export const instanceFlags = [
   flag.string("address", "Address to advertise: host:port or unix:PATH"),

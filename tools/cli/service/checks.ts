@@ -3,10 +3,10 @@
 import type { HealthCheck, PersistentCheck } from "../../../recipes/index.ts";
 import { createProbe } from "../../../recipes/registry/persistent/probes.ts";
 import { checkedChecks, needsRunOn, toPersistentCheck } from "../../../recipes/registry/records/check-options.ts";
-import { flag } from "../client/command-description.ts";
 import { badArguments } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";
 import type { FlagValues } from "../client/flag-values.ts";
+import { flag } from "../flag.ts";
 import { programEnvironment } from "../process/environment.ts";
 import { startShellCommand } from "../process/program.ts";
 

@@ -5,9 +5,9 @@ import { checkedService } from "../../../recipes/registry/records/endpoint-recor
 import type { CallOptions } from "../../../sdk/index.ts";
 import { shellQuotePositional } from "../../../server/lib/shell-quote.ts";
 import type { Command } from "../client/command.ts";
-import { flag } from "../client/command-description.ts";
 import { badArguments, CommandError } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";
+import { flag } from "../flag.ts";
 import { advise, checked, instanceFlags, readInstance, readWeight } from "./arguments.ts";
 import { probeFlags, readPersistentProbes } from "./checks.ts";
 

@@ -139,6 +139,7 @@ const badPaths = isLongRun ? badTexts : ["file/below"];
 const badValues = {
   string: badPaths,
   list: badPaths,
+  urls: badPaths,
   integer: ["-1"],
   size: ["-1"],
   duration: ["-1s"],

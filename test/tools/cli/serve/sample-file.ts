@@ -1,5 +1,5 @@
 // Two configuration files: one with the keys of etcd's sample, including removed ones, and one with every valid key.
-import type { Flag } from "../../../../tools/cli/serve/flag.ts";
+import type { Flag } from "../../../../tools/cli/flag.ts";
 import { flagGroups, olderFlags } from "../../../../tools/cli/serve/flags-table.ts";
 
 export const sampleFile = `

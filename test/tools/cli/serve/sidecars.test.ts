@@ -181,7 +181,7 @@ test("a DNS flag requires a DNS address, and the registry sidecar gets no flag t
   }
   const resolved = await resolveConfig([xds, "--cors=http://a.example", "--host-whitelist=a.example"], {});
   assert(resolved.kind === "config");
-  assert.deepEqual(resolved.config.sidecars[0]!.flags, ["--dns-addr=", "--http-addr=", "--xds-addr=127.0.0.1:8502"]);
+  assert.deepEqual(resolved.config.sidecars[0]!.flags, ["--xds-addr=127.0.0.1:8502"]);
 });
 
 test("a sidecar has one listener for each address that it serves", async () => {

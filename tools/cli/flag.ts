@@ -1,4 +1,5 @@
-// Types and constructors for server flag declarations. The flags themselves are in flags-table.ts.
+// The declaration of a flag, of a member or of a client command. Parsing, help, completion and the CLI reference are
+// derived from it.
 
 /**
  * Value syntax of a flag. A `size` is a number of bytes or has a unit, as in `8GiB`. A `duration` has units, as in `1m30s`.
@@ -7,7 +8,7 @@
 export type FlagType = "string" | "boolean" | "integer" | "size" | "duration" | "urls" | "list";
 
 /**
- * How Quorate treats a flag.
+ * How Quorate treats a flag. All but `used` are for etcd's server flags.
  * - `used`: implemented.
  * - `no-effect`: accepted for compatibility. A non-default value logs a warning with `reason`.
  * - `unsupported`: a non-default value is rejected with `reason`, because ignoring it would start a different kind of member.
@@ -28,6 +29,13 @@ export interface Flag {
   readonly default: string;
   readonly effect: FlagEffect;
   readonly help: string;
+  /** One-letter alias, used with a single dash. */
+  readonly short?: string;
+  /** The flag is accepted and completed, but described elsewhere. */
+  readonly isHidden?: boolean;
+
+  // Only a member reads the following. A client command checks its own values, with etcdctl's errors.
+
   /** The allowed values, if they are a fixed set. */
   readonly choices?: readonly string[];
   /** The error hint for an invalid value, if the hint for its type is too vague. */
@@ -38,48 +46,26 @@ export interface Flag {
   readonly isCommandLineOnly?: true;
 }
 
-export interface FlagGroup {
-  readonly title: string;
-  readonly flags: readonly Flag[];
-}
+type Details = Omit<Flag, "name" | "type" | "default" | "effect" | "help">;
 
-type More = Pick<Flag, "choices" | "invalidHint" | "isFreeText" | "isCommandLineOnly">;
-
-/** Declares an implemented flag. */
-export const used = (name: string, type: FlagType, preset: string, help: string, more: More = {}): Flag => ({
-  name,
-  type,
-  default: preset,
-  effect: { kind: "used" },
-  help,
-  ...more,
-});
-
-/** Declares a flag that is accepted for compatibility but has no effect. */
-const withReason =
-  (kind: "no-effect" | "unsupported") =>
-  (name: string, type: FlagType, preset: string, help: string, reason: string, more: More = {}): Flag => ({
-    ...used(name, type, preset, help, more),
-    effect: { kind, reason },
+const flagOfType =
+  (type: FlagType, zero: string) =>
+  (name: string, help: string, preset = zero, details: Details = {}): Flag => ({
+    name,
+    type,
+    default: preset,
+    effect: { kind: "used" },
+    help,
+    ...details,
   });
 
-export const noEffect = withReason("no-effect");
-export const unsupported = withReason("unsupported");
-
-/** Declares a deprecated alias of another flag or of a feature gate. */
-export const renamed = (name: string, type: FlagType, target: string, gate?: string): Flag => ({
-  name,
-  type,
-  default: "",
-  effect: { kind: "renamed", target, ...(gate === undefined ? {} : { gate }) },
-  help: gate === undefined ? `Deprecated alias of --${target}.` : `Deprecated alias of --${target}=${gate}=true.`,
-});
-
-/** Declares a flag that etcd accepts and ignores. */
-export const ignored = (name: string): Flag => ({
-  name,
-  type: "string",
-  default: "",
-  effect: { kind: "ignored" },
-  help: "Ignored, as in etcd.",
-});
+/** Flag constructors: `flag.string(name, help, default?, details?)`. The default is written in command-line syntax. */
+export const flag = {
+  string: flagOfType("string", ""),
+  boolean: flagOfType("boolean", "false"),
+  integer: flagOfType("integer", "0"),
+  size: flagOfType("size", "0"),
+  duration: flagOfType("duration", "0s"),
+  urls: flagOfType("urls", ""),
+  list: flagOfType("list", ""),
+} as const;
