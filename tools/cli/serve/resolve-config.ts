@@ -20,6 +20,7 @@ import { defaultLimits } from "../../../server/transport/limits.ts";
 import { parseListenUrl } from "../../../server/transport/listen-url.ts";
 import type { Environment } from "../client/flag-values.ts";
 import { readKeyPair, readPemFile } from "../client/read-input.ts";
+import { checkSidecars } from "./check-sidecars.ts";
 import { developmentUrls } from "./development-urls.ts";
 import { parseEnvironment } from "./environment.ts";
 import { parseInteger } from "./flag-value.ts";
@@ -31,10 +32,11 @@ import { resolveBackup } from "./resolve-backup.ts";
 import { resolveJoin, resolveMaxSessionTtl } from "./resolve-join.ts";
 import { resolveLog } from "./resolve-log.ts";
 import { resolvePki } from "./resolve-pki.ts";
+import { sidecarUserOf } from "./resolve-sidecar-user.ts";
+import { resolveSidecars, type Sidecar } from "./resolve-sidecars.ts";
 import { checkTlsProtocol, plaintextImageDefaults, resolveTls, tlsWarnings } from "./resolve-tls.ts";
 import type { Problem, Settings } from "./setting.ts";
 import { mergeSettings, type SettingsTable } from "./settings-table.ts";
-import { checkSidecars, resolveSidecars, type Sidecar, sidecarUserOf } from "./sidecars.ts";
 
 export interface ServeConfig {
   readonly member: MemberConfig;

@@ -19,7 +19,7 @@ import { openLogOutputs } from "./log-output.ts";
 import { notifyReady } from "./notify.ts";
 import { apiVersionOf, resolveConfig, type ServeConfig } from "./resolve-config.ts";
 import { formatProblems } from "./setting.ts";
-import { type SidecarProcess, startSidecars } from "./sidecars.ts";
+import { type SidecarProcess, startSidecars } from "./sidecar-process.ts";
 import { exitBySignal, killProcess, onStopSignal, reopenLogsOnSignal, switchLevelOnSignal } from "./signals.ts";
 import type { explainFailure as ExplainFailure } from "./start-failure.ts";
 

@@ -5,8 +5,8 @@ import { loadCommands } from "../../../../tools/cli/client/command-description.t
 import { commandTable } from "../../../../tools/cli/client/commands-table.ts";
 import { flagsOf } from "../../../../tools/cli/client/parse-command.ts";
 import { flagsByName } from "../../../../tools/cli/serve/flags-table.ts";
+import { resolveSidecars } from "../../../../tools/cli/serve/resolve-sidecars.ts";
 import { mergeSettings } from "../../../../tools/cli/serve/settings-table.ts";
-import { resolveSidecars } from "../../../../tools/cli/serve/sidecars.ts";
 
 for (const sidecar of ["console", "registry"]) {
   test(`every --${sidecar}-NAME of a member reaches a flag --NAME of the command, which has the same default`, async () => {
