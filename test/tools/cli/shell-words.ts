@@ -1,4 +1,4 @@
-import { splitWords } from "../../../tools/cli/client/txn-grammar.ts";
+import { splitWords } from "../../../tools/cli/client/split-words.ts";
 
 const part = /"(?:[^"\\]|\\.)*"|'[^']*'|[^\s"']+/g;
 

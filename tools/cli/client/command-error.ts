@@ -31,6 +31,8 @@ export class CommandError extends Error {
 /** Creates the error for invalid command-line arguments (exit status 128). */
 export const badArguments = (message: string): CommandError => new CommandError(message, exitStatus.badArguments);
 
+export const invalidInput = (message: string): CommandError => new CommandError(message, exitStatus.invalidInput);
+
 /** Ends a command with an exit status but no message, because the command has already printed its errors. */
 export class SilentExit extends Error {
   override readonly name = "SilentExit";

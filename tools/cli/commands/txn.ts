@@ -7,7 +7,8 @@ import { badArguments, CommandError, exitStatus } from "../client/command-error.
 import type { CommandContext } from "../client/context.ts";
 import { LineReader } from "../client/line-reader.ts";
 import { inputTooLarge, maxInputBytes } from "../client/read-input.ts";
-import { isOpen, parseCompare, parseOperation } from "../client/txn-grammar.ts";
+import { isOpen } from "../client/split-words.ts";
+import { parseCompare, parseOperation } from "../client/txn-grammar.ts";
 import { flag } from "../flag.ts";
 
 /** Far more than the operations of any transaction, so that values can have many lines. */

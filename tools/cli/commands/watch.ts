@@ -14,7 +14,7 @@ import { type Environment, FlagValues } from "../client/flag-values.ts";
 import { toRange } from "../client/key-range.ts";
 import { LineReader } from "../client/line-reader.ts";
 import { parseCommandArguments } from "../client/parse-command.ts";
-import { splitWords } from "../client/txn-grammar.ts";
+import { splitWords } from "../client/split-words.ts";
 import { flag } from "../flag.ts";
 import { passEnvFlag, programEnvironment, rejectProgramFlags, stopTimeoutFlag } from "../process/environment.ts";
 import { Program, type ProgramOptions } from "../process/program.ts";

@@ -21,7 +21,8 @@ import {
 } from "../../../../tools/cli/client/parse-command.ts";
 import { promptPassword, readPasswordLine } from "../../../../tools/cli/client/prompt.ts";
 import { toBytes } from "../../../../tools/cli/client/raw-text.ts";
-import { isOpen, parseCompare, parseOperation, splitWords } from "../../../../tools/cli/client/txn-grammar.ts";
+import { isOpen, splitWords } from "../../../../tools/cli/client/split-words.ts";
+import { parseCompare, parseOperation } from "../../../../tools/cli/client/txn-grammar.ts";
 import { variableWarnings } from "../../../../tools/cli/client/variables.ts";
 import { completions } from "../../../../tools/cli/commands/completion.ts";
 import { flag } from "../../../../tools/cli/flag.ts";
