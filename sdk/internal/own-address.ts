@@ -12,7 +12,8 @@ export const isLinkLocal = (address: string): boolean => /^(fe80:|169\.254\.)/i.
 
 /** Whether `host` stands for every address of a machine, so that no client can connect to it. */
 export function isWildcard(host: string): boolean {
-  if (!isIPv6(host)) return ["0.0.0.0", "0", "*"].includes(host);
+  // The system's resolver also reads `0`, `0.0` and `00.0.0.0` as 0.0.0.0.
+  if (!isIPv6(host)) return host === "*" || /^0+(\.0+){0,3}$/.test(host);
   // `URL` normalizes the different spellings of an IPv6 address.
   return ["[::]", "[::ffff:0:0]"].includes(new URL(`http://[${host.replace(/%.*/, "")}]`).hostname);
 }

@@ -1,6 +1,7 @@
 // Wires one registry view to the DNS, HTTP and xDS servers, and runs the health checker.
 import { isIP } from "node:net";
 import type { Client } from "../../sdk/index.ts";
+import { isWildcard } from "../../sdk/internal/own-address.ts";
 import type { Clock } from "../../server/lib/clock.ts";
 import type { Logger } from "../../server/lib/logger.ts";
 import { CheckerRunner, type CheckerSettings } from "./checker-runner.ts";
@@ -141,4 +142,4 @@ export class DiscoveryServer {
 }
 
 /** Returns the addresses to publish for this name server: the listen address, unless it is a wildcard or a hostname. */
-const reachable = (host: string): readonly string[] => (isIP(host) === 0 || /^[0.:]+$/.test(host) ? [] : [host]);
+const reachable = (host: string): readonly string[] => (isIP(host) === 0 || isWildcard(host) ? [] : [host]);

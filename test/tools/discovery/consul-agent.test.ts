@@ -151,6 +151,8 @@ testEachStore("invalid, unsupported and excess requests are rejected with a reas
     [{ Prot: 80 }, 400, /unknown field "Prot"/],
     [{ Port: "80" }, 400, /Port must be an integer/],
     [{ Address: "0.0.0.0" }, 400, /wildcard/],
+    [{ Address: "::ffff:0.0.0.0" }, 400, /other than a wildcard/],
+    [{ TaggedAddresses: { lan_ipv6: { Address: "::ffff:0:0" } } }, 400, /other than a wildcard/],
     [{ Meta: { "a.b": "c" } }, 400, /Meta key/],
     [{ Connect: { Native: true } }, 400, /Connect is not supported/],
     [{ Check: { TTL: "30" } }, 400, /duration with a unit/],
@@ -170,7 +172,7 @@ testEachStore("invalid, unsupported and excess requests are rejected with a reas
     assert.equal(reply.status, status, reply.text);
     assert.match(reply.text, reason);
   }
-  assert.equal(logged.filter((message) => message === "rejected a Consul agent request").length, 18);
+  assert.equal(logged.filter((message) => message === "rejected a Consul agent request").length, 20);
   assert.equal((await world.discovery.get(register)).status, 405);
   await assert.rejects(world.consul.session.create(), /sessions and locks are not supported/);
   await assert.rejects(world.consul.kv.set("config/a", "b"), /KV writes are not supported/);

@@ -1,6 +1,7 @@
 // `registry xds-bootstrap`: prints the file that points a gRPC client or Envoy at the xDS server.
 import { isIP } from "node:net";
 import { resolve } from "node:path";
+import { isWildcard } from "../../../sdk/internal/own-address.ts";
 import { canonicalDomain, isDomainName } from "../../discovery/dns/records.ts";
 import { type BootstrapOptions, envoyBootstrap, grpcBootstrap } from "../../discovery/xds/bootstrap.ts";
 import type { Command } from "../client/command.ts";
@@ -35,7 +36,7 @@ function bootstrapOf(flags: FlagValues): object {
     throw badArguments(`invalid --for: expected grpc or envoy, got "${client}"`);
   }
   const server = parseHostPort(flags.string("xds-addr"), "--xds-addr");
-  if (/^[0.:]+$/.test(server.host) || server.port === 0) {
+  if (isWildcard(server.host) || server.port === 0) {
     throw badArguments(`invalid --xds-addr: expected an address to connect to, got ${flags.string("xds-addr")}`);
   }
   const options: BootstrapOptions = {

@@ -1,6 +1,7 @@
 // `registry serve`: serves the service registry over DNS, HTTP and xDS (tools/discovery).
 
 import { isIP } from "node:net";
+import { isWildcard } from "../../../sdk/internal/own-address.ts";
 import { discoveryDescriptions } from "../../../server/lib/metrics/metric-descriptions.ts";
 import { systemClock } from "../../../server/lib/system/system-clock.ts";
 import { hostPort } from "../../../server/transport/listen-url.ts";
@@ -235,7 +236,7 @@ function readRegistration(flags: FlagValues): RegistrationOptions | undefined {
 function readAdvertisedAddress(flags: FlagValues): string | undefined {
   const address = flags.string("consul-advertise-addr");
   if (address === "") return undefined;
-  if (isIP(address) !== 0 && !/^[0.:]+$/.test(address)) return address;
+  if (isIP(address) !== 0 && !isWildcard(address)) return address;
   throw badArguments(`invalid --consul-advertise-addr: expected an IP address of this host, got "${address}"`);
 }
 

@@ -1,6 +1,7 @@
 // Validates a member's flags for its sidecars.
 
 import { isIP } from "node:net";
+import { isWildcard } from "../../../sdk/internal/own-address.ts";
 import { parseServicePrefix } from "../../../sdk/internal/service-prefix.ts";
 import { parseSizeBytes, splitList } from "../../../server/lib/user-input.ts";
 import { canonicalDomain, isDomainName, isUdpPayloadSize } from "../../discovery/dns/records.ts";
@@ -44,7 +45,7 @@ const checks = [
     name: "registry-consul-advertise-addr",
     example: "10.0.0.7",
     expected: "an IP address of this host",
-    isValid: (text: string) => text === "" || (isIP(text) !== 0 && !/^[0.:]+$/.test(text)),
+    isValid: (text: string) => text === "" || (isIP(text) !== 0 && !isWildcard(text)),
   },
   {
     name: "registry-max-udp-payload-bytes",

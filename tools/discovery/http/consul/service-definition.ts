@@ -3,6 +3,7 @@
 import { isIP } from "node:net";
 import type { CheckStatus, PersistentCheck } from "../../../../recipes/index.ts";
 import { maxProbeTimeoutMs } from "../../../../recipes/registry/records/check-options.ts";
+import { isWildcard } from "../../../../sdk/internal/own-address.ts";
 import { isObject } from "../../../../server/lib/json-fields.ts";
 import type { TaggedAddresses } from "../../instance.ts";
 import { HttpError } from "../response.ts";
@@ -177,8 +178,6 @@ function parseTaggedAddresses(addresses: { readonly [tag: string]: object }): Ta
     }),
   );
 }
-
-const isWildcard = (address: string): boolean => /^[0.:]+$/.test(address);
 
 export function parseStatus(status: string): CheckStatus {
   if (status === "passing" || status === "warning" || status === "critical") return status;
