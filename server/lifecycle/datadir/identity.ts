@@ -7,6 +7,7 @@ import { clusterIdOf, memberIdOf } from "../../core/state/cluster/member-id.ts";
 import {
   acceptedFeatureVersions,
   checkFeatureVersion,
+  checkJoinable,
   initialFeatureVersion,
   supportedFeatureVersions,
 } from "../../core/state/feature-version.ts";
@@ -122,7 +123,7 @@ export async function createIdentity(
 ): Promise<Identity> {
   const identity: StoredIdentity =
     joined === undefined ? initialIdentityOf(config) : { ...joined, initialMembers: [], initialPeers: joined.members };
-  checkFeatureVersion("join the cluster", identity.featureVersion, acceptedFeatureVersions(config));
+  checkJoinable(identity.featureVersion, acceptedFeatureVersions(config));
   await writeIdentity(disk, dir, identity);
   return identity;
 }

@@ -8,10 +8,10 @@ import {
   type PersistentCheck,
   toPersistentCheck,
 } from "../../../recipes/internal.ts";
-import { flag } from "../client/command-description.ts";
 import { badArguments } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";
 import type { FlagValues } from "../client/flag-values.ts";
+import { flag } from "../flag.ts";
 import { programEnvironment } from "../process/environment.ts";
 import { startShellCommand } from "../process/program.ts";
 

@@ -2,6 +2,7 @@
 // an unknown field is an error. A field is ignored only if it has no influence on which instances get traffic.
 import { isIP } from "node:net";
 import { type CheckStatus, maxProbeTimeoutMs, type PersistentCheck } from "../../../../recipes/internal.ts";
+import { isWildcard } from "../../../../sdk/internal/own-address.ts";
 import { isObject } from "../../../../server/lib/json-fields.ts";
 import type { TaggedAddresses } from "../../instance.ts";
 import { HttpError } from "../response.ts";
@@ -176,8 +177,6 @@ function parseTaggedAddresses(addresses: { readonly [tag: string]: object }): Ta
     }),
   );
 }
-
-const isWildcard = (address: string): boolean => /^[0.:]+$/.test(address);
 
 export function parseStatus(status: string): CheckStatus {
   if (status === "passing" || status === "warning" || status === "critical") return status;
