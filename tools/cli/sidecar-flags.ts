@@ -29,7 +29,7 @@ export const registryFlags = {
   ),
   checkAllow: flag.list(
     "check-allow",
-    "Comma-separated NETWORK:PORTS that health checks may probe, such as 10.0.0.0/8:8080, or none; runs the checker (experimental)",
+    "Comma-separated NETWORK:PORTS that health checks may probe, such as 10.0.0.0/8:8080, or none; runs the checker",
   ),
   consulRegister: flag.boolean(
     "consul-register",

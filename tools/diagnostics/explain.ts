@@ -56,9 +56,6 @@ export async function explain(
     const election = kind === "lock" ? await explainElection(context) : undefined;
     if (election?.findings.some(({ code }) => code === "election.singleton" || code === "election.schedule"))
       return await attribute(context, election);
-    // In an older SDK, a singleton has the keys and values of a lock, and its leader is the holder.
-    const lock = kind === "election" ? await explainLock(context) : undefined;
-    if (lock?.parties.some(({ role }) => role === "present")) return lock;
     return { ...nothing, findings: [absence(context, kind), ...(await findNear(context, kind))] };
   } catch (error) {
     if (!isDenied(error)) throw error;

@@ -85,8 +85,8 @@ export const commands: readonly Command[] = [
         "0.5",
       ),
       registryFlags.checkAllow,
-      flag.integer("check-max-concurrency", "Maximum number of concurrent probes (experimental)", "64"),
-      flag.duration("check-min-interval", "Minimum interval between the probes of one check (experimental)", "1s"),
+      flag.integer("check-max-concurrency", "Maximum number of concurrent probes", "64"),
+      flag.duration("check-min-interval", "Minimum interval between the probes of one check", "1s"),
       registryFlags.consulRegister,
       registryFlags.consulAdvertiseAddr,
       flag.string(

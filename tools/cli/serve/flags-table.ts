@@ -467,7 +467,7 @@ export const flagGroups: readonly FlagGroup[] = [
       sidecarFlag(
         "registry",
         registryFlags.checkAllow,
-        "Comma-separated NETWORK:PORTS that health checks may probe, such as 10.0.0.0/8:8080, or none. Runs the checker (experimental).",
+        "Comma-separated NETWORK:PORTS that health checks may probe, such as 10.0.0.0/8:8080, or none. Runs the checker.",
       ),
       sidecarFlag(
         "registry",
