@@ -86,7 +86,7 @@ export class RawApi {
       const { endpoint, connection } = await this.#acquire(options.signal);
       try {
         // The request may be a write, which must not be lost on a half-open connection.
-        if (connection.needsProbe) await connection.verifyAlive(options.timeoutMs, options.signal);
+        if (connection.liveness.needsProbe) await connection.liveness.verifyAlive(options.timeoutMs, options.signal);
         const response = await connection.unary(path, message, { ...options, lane });
         this.#invoker.pool.succeed(endpoint);
         return response;

@@ -73,7 +73,7 @@ export async function handshake(
   const [status, lineage] = await Promise.all([
     request(maintenanceMethods.status.path),
     request(lineageMethod.path),
-    hedge((signal) => connection.sendHealthCheck(timeoutMs, signal), hedging),
+    hedge((signal) => connection.liveness.sendHealthCheck(timeoutMs, signal), hedging),
   ]);
   const found = lineage && lineageMethod.response.decode(lineage);
   const hasLineage = found !== undefined;

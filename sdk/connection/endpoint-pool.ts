@@ -13,7 +13,7 @@ import { type Address, parseAddress } from "./address.ts";
 import type { Connection } from "./connection.ts";
 import type { ConnectionOptions } from "./connection-options.ts";
 import { Endpoint, type EndpointListener, type Handshake } from "./endpoint.ts";
-import { CallFailure, grpcStatus } from "./grpc-status.ts";
+import { aborted, CallFailure, grpcStatus } from "./grpc-status.ts";
 import { LeaderSearch } from "./leader-search.ts";
 import { readTls } from "./tls-source.ts";
 
@@ -84,7 +84,7 @@ export class EndpointPool {
       fallbacks: () => this.#fallbacks,
       hasQuorum: options.hasQuorum,
       onFound: (endpoint) => {
-        if (this.#current?.connection?.isLeaderless !== false) this.#useAtOnce(endpoint);
+        if (this.#current?.connection?.liveness.isLeaderless !== false) this.#useAtOnce(endpoint);
       },
       onSpare: (endpoint) => this.#dropSpare(endpoint),
     });
@@ -117,7 +117,7 @@ export class EndpointPool {
   /** For an error message, if the connected member has no leader. */
   get leaderProblem(): string | undefined {
     const { address, connection } = this.connected ?? {};
-    if (connection?.isLeaderless !== true) return undefined;
+    if (connection?.liveness.isLeaderless !== true) return undefined;
     return `the member at ${address!.url} has no leader, so the cluster may have lost its quorum; run quorate doctor`;
   }
 
@@ -198,7 +198,7 @@ export class EndpointPool {
       if (connection === undefined) {
         // Connect in the background. The endpoint joins the rotation once it is connected.
         if (endpoint.retryAtMs <= now) endpoint.open().catch(() => undefined); // The endpoint records the failure.
-      } else if (found === undefined && endpoint.retryAtMs <= now && !connection.isLeaderless) {
+      } else if (found === undefined && endpoint.retryAtMs <= now && !connection.liveness.isLeaderless) {
         found = { endpoint, connection };
         this.#next = (this.#next + step + 1) % count;
       }
@@ -221,7 +221,7 @@ export class EndpointPool {
       }
       const ready = this.ready;
       if (ready !== undefined) return ready;
-      if (signal?.aborted) throw new CallFailure(grpcStatus.canceled, "request aborted", "unsent");
+      if (signal?.aborted) throw aborted("unsent");
       // Only the search sets this state, after deciding not to follow the new store.
       if (this.#state === "rejected" && this.mismatch !== undefined) throw this.mismatch;
       const leftMs = endMs - this.#clock.nowMs();
@@ -509,7 +509,7 @@ export class EndpointPool {
    * because it may serve reads and still ignore keepalives.
    */
   #replace(failed: Endpoint, connected: Endpoint): void {
-    const isSuitable = connected.connection?.isLeaderless === false && !connected.identity?.isLearner;
+    const isSuitable = connected.connection?.liveness.isLeaderless === false && !connected.identity?.isLearner;
     if (this.#current === failed && isSuitable) this.#use(connected);
   }
 

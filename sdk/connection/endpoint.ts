@@ -183,7 +183,7 @@ export class Endpoint {
     try {
       opened = await this.#attempt();
       const { connection, identity } = opened;
-      isSuitable = !connection.isLeaderless && !identity?.isLearner && (await isBetter(connection));
+      isSuitable = !connection.liveness.isLeaderless && !identity?.isLearner && (await isBetter(connection));
     } catch (error) {
       if (this.connection === undefined) this.#onConnectFailed(error as Error);
       return false;
@@ -191,7 +191,7 @@ export class Endpoint {
       this.#isConnectingToLeader = false;
     }
     const previous = this.connection;
-    const isNeeded = !this.isConnecting && (previous === undefined || previous.isLeaderless);
+    const isNeeded = !this.isConnecting && (previous === undefined || previous.liveness.isLeaderless);
     if (!isNeeded || !isSuitable || this.#closing.signal.aborted) {
       opened.connection.close();
       return false;
@@ -221,15 +221,15 @@ export class Endpoint {
     const { connection } = opened;
     this.#isDown = false;
     // The backoff keeps growing while each new connection is abandoned.
-    if (!connection.isLeaderless) this.#failures = 0;
+    if (!connection.liveness.isLeaderless) this.#failures = 0;
     this.#identity = opened.identity ?? this.#identity;
     this.#hasLineage = opened.hasLineage;
     if (this.#mismatch !== undefined) this.#lastFailure = undefined;
     this.#mismatch = undefined;
     this.#connection = connection;
     this.#publish("open", undefined);
-    connection.onLeaderChange = () => this.#listener.onLeaderChange(this, connection);
-    if (connection.isLeaderless) this.#listener.onLeaderChange(this, connection);
+    connection.liveness.onLeaderChange = () => this.#listener.onLeaderChange(this, connection);
+    if (connection.liveness.isLeaderless) this.#listener.onLeaderChange(this, connection);
   }
 
   /** Opens a connection and completes the handshake. */
@@ -249,7 +249,7 @@ export class Endpoint {
       if (connection.isDirect) return connection;
       // An HTTP/2 proxy accepts connections by itself, and may keep all calls of this one on a hung member.
       try {
-        await connection.sendHealthCheck(options.connectTimeoutMs, attemptSignal);
+        await connection.liveness.sendHealthCheck(options.connectTimeoutMs, attemptSignal);
       } catch (error) {
         connection.close();
         throw error;

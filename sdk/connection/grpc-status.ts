@@ -72,6 +72,10 @@ export class LocalFailure extends CallFailure {
 export const isNoLeader = ({ progress, message }: CallFailure): boolean =>
   progress === "answered" && message.startsWith("etcdserver: no leader");
 
+/** The failure for a call whose signal has aborted. */
+export const aborted = (progress: Progress): CallFailure =>
+  new CallFailure(grpcStatus.canceled, "request aborted", progress);
+
 /** The failure for a long-lived stream that the server closed with status OK. */
 export const streamEnded = (): CallFailure =>
   new CallFailure(grpcStatus.unavailable, "stream closed by the server", "answered");

@@ -61,14 +61,14 @@ export class LeaderSearch {
   /** Waits until `connection` has a leader or has been replaced, but for at most half of `timeoutMs`. Never rejects. */
   async wait(connection: Connection, timeoutMs: number, signal: CancelSignal | undefined): Promise<void> {
     if (!this.#leaderless.has(connection)) return;
-    void connection.checkLeader();
+    void connection.liveness.checkLeader();
     await waitAtMost(this.#options.clock, this.#ended.promise, Math.min(maxWaitMs, timeoutMs / 2), signal);
   }
 
   /** Forgets the connections that have closed or have a leader again, and ends the search if none is left. */
   #prune(): void {
     for (const connection of this.#leaderless.keys())
-      if (!connection.isUsable || !connection.isLeaderless) this.#leaderless.delete(connection);
+      if (!connection.isUsable || !connection.liveness.isLeaderless) this.#leaderless.delete(connection);
     if (this.#leaderless.size > 0 || this.#running === undefined) return;
     this.#running.abort();
     this.#running = undefined;
@@ -85,7 +85,7 @@ export class LeaderSearch {
       this.#startRound(round);
       await sleep(clock, backoffMs(backoff, round, random), signal, { ref: false });
       this.#prune();
-      if (!signal.aborted) for (const connection of this.#leaderless.keys()) void connection.checkLeader();
+      if (!signal.aborted) for (const connection of this.#leaderless.keys()) void connection.liveness.checkLeader();
     }
   }
 
@@ -95,8 +95,8 @@ export class LeaderSearch {
     const voters = [...endpoints(), ...fallbacks()].filter(({ identity }) => identity?.isLearner !== true);
     for (const endpoint of voters) {
       const { connection } = endpoint;
-      if (connection !== undefined && !connection.isLeaderless) {
-        void connection.checkLeader().then(async (hasLeader) => {
+      if (connection !== undefined && !connection.liveness.isLeaderless) {
+        void connection.liveness.checkLeader().then(async (hasLeader) => {
           if (hasLeader && (await this.#isBetter(connection))) this.#moveTo(endpoint);
         });
         continue;
@@ -127,9 +127,11 @@ export class LeaderSearch {
     const read = await waitAtMost(clock, hasQuorum(candidate), comparisonTimeoutMs, closing);
     if (read === undefined) return false;
     // A shared check could predate the read. A member that does not respond stays leaderless.
-    await Promise.allSettled([...this.#leaderless.keys()].map((one) => one.sendHealthCheck(comparisonTimeoutMs)));
+    await Promise.allSettled(
+      [...this.#leaderless.keys()].map((one) => one.liveness.sendHealthCheck(comparisonTimeoutMs)),
+    );
     this.#prune();
-    return this.#leaderless.size > 0 && candidate.isUsable && !candidate.isLeaderless;
+    return this.#leaderless.size > 0 && candidate.isUsable && !candidate.liveness.isLeaderless;
   }
 
   #moveTo(found: Endpoint): void {

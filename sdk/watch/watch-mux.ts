@@ -143,7 +143,7 @@ export class WatchMux {
         onCreated: (isAhead) => this.#onCreated(stream, isAhead),
         onCanceled: (watcher, response) => this.#onCanceled(stream, watcher, response),
         onProbeAnswered: (isLagging) => this.#liveness.onProbeAnswered(isLagging),
-        onLeaderUnconfirmed: () => void ready.connection.checkLeader(),
+        onLeaderUnconfirmed: () => void ready.connection.liveness.checkLeader(),
       });
       const ticker = repeat(clock, this.#liveness.tickMs, () => {
         if (!this.#moveIfFull(stream)) this.#checkLiveness(stream);

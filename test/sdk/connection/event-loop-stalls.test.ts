@@ -80,19 +80,19 @@ async function droppedDuringStall(t: TestContext): Promise<Connection> {
 test("data buffered during a stall does not reset the idle time", async (t) => {
   const connection = await droppedDuringStall(t);
   for (let look = 0; look < 20; look++) {
-    assert.equal(connection.needsProbe, true);
+    assert.equal(connection.liveness.needsProbe, true);
     await sleep(5);
   }
 });
 
 test("data buffered during a stall does not satisfy the health check before a write", async (t) => {
   const connection = await droppedDuringStall(t);
-  await assert.rejects(connection.verifyAlive(timeoutMs, undefined), { progress: "unsent" });
+  await assert.rejects(connection.liveness.verifyAlive(timeoutMs, undefined), { progress: "unsent" });
 });
 
 test("a health check response buffered during a stall keeps the connection open", async (t) => {
   const { connection, unread } = await relayed(t);
-  const proof = connection.verifyAlive(timeoutMs, undefined);
+  const proof = connection.liveness.verifyAlive(timeoutMs, undefined);
   await unread();
   stall(deadAfterMs);
   await proof;

@@ -87,7 +87,7 @@ test("a write that leaves after a stall is not given up because a health check o
 test("flow control frames keep a connection open while health checks wait behind an upload", async () => {
   const { transport, connection, result } = await startWrite(1_000_000);
   await transport.receiveFrames(2000);
-  const verified = connection.verifyAlive(60_000, undefined);
+  const verified = connection.liveness.verifyAlive(60_000, undefined);
   await transport.receiveFrames(6000);
   await transport.respond("/put");
   assert.equal(await result, "ok");
