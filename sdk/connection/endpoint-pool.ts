@@ -1,21 +1,19 @@
-// Load balancing and failover. Selects the member for each call, tracks failures, and races connection attempts so that
-// an unresponsive member causes little delay. It does not retry calls.
-//
-// The URLs that members advertise are fallbacks. They may be unreachable from here, so no search waits for them.
+// The endpoints of a client. It gives each call a connection, and after every event it carries out what choose-member.ts
+// decides. It does not retry calls.
 
 import { InvalidArgumentError, type StoreMismatchError } from "../errors.ts";
-import { type CancelSignal, createDeferred, type Deferred } from "../internal/abort.ts";
+import { type CancelSignal, createDeferred } from "../internal/abort.ts";
 import { runDetached } from "../internal/async-context.ts";
-import { backoffMs } from "../internal/backoff.ts";
-import { type Clock, repeat, sleep, type Timer, waitAtMost } from "../internal/clock.ts";
+import { type Clock, type Timer, waitAtMost } from "../internal/clock.ts";
 import type { LoadBalancingPolicy } from "../options.ts";
 import { type Address, parseAddress } from "./address.ts";
+import { type Choice, chooseMember, isRoundOver, type Situation, trialReason } from "./choose-member.ts";
 import type { Connection } from "./connection.ts";
 import type { ConnectionOptions } from "./connection-options.ts";
-import { Endpoint, type EndpointListener, type Handshake } from "./endpoint.ts";
+import { Endpoint, type Handshake } from "./endpoint.ts";
 import { aborted, CallFailure, grpcStatus } from "./grpc-status.ts";
-import { LeaderSearch } from "./leader-search.ts";
 import { readTls } from "./tls-source.ts";
+import { Trials } from "./trials.ts";
 
 /** An endpoint with a usable connection. */
 export interface Ready {
@@ -44,49 +42,37 @@ export interface PoolOptions {
   readonly onReplaced: (mismatch: StoreMismatchError, isMajority: boolean) => boolean;
 }
 
-/** Delay before the next member is tried in parallel with a pending connection attempt. */
-const staggerMs = 250;
-/** How long a search waits for a new connection before it returns to a connected member that has failed a call. */
-const reuseDelayMs = 1000;
-/** How long a search waits for configured endpoints that have not failed before it also tries the fallbacks. */
-const fallbackDelayMs = 1000;
-/** Delay between attempts to return from a fallback. The configured endpoints may be gone permanently. */
-const returnBackoff = { initialMs: 1000, maxMs: 30_000 };
-
 export class EndpointPool {
   readonly #options: PoolOptions;
   readonly #clock: Clock;
   readonly #closing = new AbortController();
-  readonly #leaderSearch: LeaderSearch;
+  readonly #trials: Trials;
   #endpoints: readonly Endpoint[] = [];
-  #advertised: readonly Address[] = [];
   /** The advertised addresses that are not configured, in order of preference. */
   #fallbacks: readonly Endpoint[] = [];
-  #isReturning = false;
   /** Whether the endpoint that was last selected is a fallback. */
   #wasOnFallback = false;
   #current: Endpoint | undefined;
   #next = 0;
-  /** Set during a search for a member, and resolved after each round. */
-  #search: Deferred<void> | undefined;
-  /** Aborts the backoff between two rounds of the search. */
-  #pause: AbortController | undefined;
+  /** Undefined until a call needs a connection. */
+  #searchSinceMs: number | undefined;
+  /** Resolves when the calls that wait for a connection can continue or fail. */
+  #progress = createDeferred<void>();
+  #timer: Timer | undefined;
+  #isDeciding = false;
+  /** Whether something has happened since {@link chooseMember} was last called. */
+  #isOutdated = false;
   #state: PoolState = "searching";
 
   constructor(options: PoolOptions) {
     this.#options = options;
     this.#clock = options.connection.clock;
-    this.#leaderSearch = new LeaderSearch({
+    this.#trials = new Trials({
       clock: this.#clock,
       random: options.connection.random,
       closing: this.#closing.signal,
       endpoints: () => this.#ranked(),
-      fallbacks: () => this.#fallbacks,
       hasQuorum: options.hasQuorum,
-      onFound: (endpoint) => {
-        if (this.#current?.connection?.liveness.isLeaderless !== false) this.#useAtOnce(endpoint);
-      },
-      onSpare: (endpoint) => this.#dropSpare(endpoint),
     });
     this.setEndpoints(options.endpoints);
   }
@@ -123,7 +109,7 @@ export class EndpointPool {
 
   /** Whether a member is connected, but no endpoint has a leader. */
   get hasLostQuorum(): boolean {
-    return this.#leaderSearch.hasFailed && this.leaderProblem !== undefined;
+    return this.#clock.nowMs() >= this.#trials.quorumLostAtMs && this.leaderProblem !== undefined;
   }
 
   get isClosed(): boolean {
@@ -132,30 +118,28 @@ export class EndpointPool {
 
   /** Replaces the configured endpoints, keeping the connections to those that remain, and forgets the fallbacks. */
   setEndpoints(urls: readonly string[]): void {
-    const previous = this.#endpoints;
-    const endpoints = this.#endpointsAt(urls.map(parseAddress), previous, false);
+    const endpoints = this.#endpointsAt(urls.map(parseAddress), this.#endpoints, false);
     if (endpoints.length === 0) throw new InvalidArgumentError("invalid endpoints: expected at least one, got none");
-    this.#endpoints = endpoints;
     // Start at a random index, so that clients that get the list together do not all pick its first member.
     this.#next =
       this.#options.policy === "pickFirst" ? 0 : Math.floor(this.#options.connection.random.next() * endpoints.length);
-    this.setAdvertised([]);
-    for (const endpoint of previous) if (!endpoints.includes(endpoint)) this.#retire(endpoint);
-    this.#pause?.abort();
+    this.#replaceLists(endpoints, []);
   }
 
-  /**
-   * Replaces the fallbacks. It opens no connection.
-   *
-   * @param kept The fallbacks whose connections are kept if they remain in the list.
-   */
-  setAdvertised(addresses: readonly Address[], kept = this.#fallbacks): void {
-    if (this.isClosed) return;
-    const previous = this.#fallbacks;
-    const others = addresses.filter(({ url }) => !this.#endpoints.some(({ address }) => address.url === url));
-    this.#advertised = addresses;
-    this.#fallbacks = this.#endpointsAt(others, kept, true);
-    for (const endpoint of previous) if (!this.#fallbacks.includes(endpoint)) this.#retire(endpoint);
+  /** Replaces the fallbacks, keeping the connections to those that remain. */
+  setAdvertised(addresses: readonly Address[]): void {
+    if (!this.isClosed) this.#replaceLists(this.#endpoints, addresses);
+  }
+
+  #replaceLists(endpoints: readonly Endpoint[], advertised: readonly Address[]): void {
+    const previous = [...this.#endpoints, ...this.#fallbacks];
+    const others = advertised.filter(({ url }) => !endpoints.some(({ address }) => address.url === url));
+    this.#endpoints = endpoints;
+    this.#fallbacks = this.#endpointsAt(others, this.#fallbacks, true);
+    const all = this.#ranked();
+    for (const endpoint of all) endpoint.isAdvertised = advertised.some(({ url }) => url === endpoint.address.url);
+    for (const endpoint of previous) if (!all.includes(endpoint)) endpoint.retire();
+    this.#decide();
   }
 
   /** Returns one endpoint per distinct address, reusing those in `known`. */
@@ -164,20 +148,11 @@ export class EndpointPool {
     // `rejectUnauthorized: false` applies only to the configured addresses, because the application did not choose the others.
     const tls = async () => ({ ...(await readTls(connection.tls, connection)), rejectUnauthorized: true });
     const options = isFallback ? { ...connection, tls } : connection;
-    const listener: EndpointListener = {
-      onClosed: (endpoint) => this.#onClosed(endpoint),
-      onLeaderChange: (endpoint, changed) => this.#leaderSearch.update(endpoint, changed),
-    };
     return [...new Map(addresses.map((address) => [address.url, address])).values()].map(
       (address) =>
         known.find((endpoint) => endpoint.address.url === address.url) ??
-        new Endpoint(address, isFallback, options, handshake, listener),
+        new Endpoint(address, isFallback, options, handshake, () => this.#decide()),
     );
-  }
-
-  #retire(endpoint: Endpoint): void {
-    endpoint.retire();
-    if (this.#current === endpoint) this.#leave();
   }
 
   /** A member that can be called without waiting, if there is one. */
@@ -197,7 +172,7 @@ export class EndpointPool {
       const connection = endpoint.connection;
       if (connection === undefined) {
         // Connect in the background. The endpoint joins the rotation once it is connected.
-        if (endpoint.retryAtMs <= now) endpoint.open().catch(() => undefined); // The endpoint records the failure.
+        if (endpoint.retryAtMs <= now && !endpoint.isDialing && endpoint.trial !== "running") this.#dial(endpoint);
       } else if (found === undefined && endpoint.retryAtMs <= now && !connection.liveness.isLeaderless) {
         found = { endpoint, connection };
         this.#next = (this.#next + step + 1) % count;
@@ -226,13 +201,16 @@ export class EndpointPool {
       if (this.#state === "rejected" && this.mismatch !== undefined) throw this.mismatch;
       const leftMs = endMs - this.#clock.nowMs();
       if (leftMs <= 0) throw this.#unreachable(timeoutMs);
-      await this.#found(leftMs, signal);
+      const { promise } = this.#progress;
+      this.#searchSinceMs ??= this.#clock.nowMs();
+      this.#decide();
+      await waitAtMost(this.#clock, promise, leftMs, signal);
     }
   }
 
-  /** See {@link LeaderSearch.wait}. */
+  /** See {@link Trials.waitForLeader}. */
   waitForLeader(connection: Connection, timeoutMs: number, signal: CancelSignal | undefined): Promise<void> {
-    return this.#leaderSearch.wait(connection, timeoutMs, signal);
+    return this.#trials.waitForLeader(connection, timeoutMs, signal);
   }
 
   /** Records a successful call, which resets the endpoint's backoff. */
@@ -244,32 +222,108 @@ export class EndpointPool {
   fail(endpoint: Endpoint, error: Error): void {
     endpoint.fail(error);
     if (this.#current === endpoint) this.#leave();
-    // Another member may be able to serve. A connected proxy is left to find one itself.
-    if (this.#advertised.some(({ url }) => url === endpoint.address.url) && this.#mayFallBack) this.#tryFallback();
+    this.#decide();
   }
 
   close(): void {
     this.#closing.abort();
-    this.#pause?.abort();
-    for (const endpoint of [...this.#endpoints, ...this.#fallbacks]) endpoint.close();
-    this.#search?.resolve();
+    this.#timer?.cancel();
+    for (const endpoint of this.#ranked()) endpoint.close();
     this.#current = undefined;
+    this.#trials.advance(undefined, this.#clock.nowMs());
+    this.#wakeCalls();
   }
 
-  #onClosed(endpoint: Endpoint): void {
-    if (this.#current === endpoint || this.#options.policy === "roundRobin") this.#leave();
+  /** Chooses until nothing changes. Carrying out a choice calls listeners, which may report further events. */
+  #decide(passed?: Situation<Endpoint>["passed"]): void {
+    this.#isOutdated = true;
+    if (this.#isDeciding || this.#searchSinceMs === undefined) return;
+    this.#isDeciding = true;
+    try {
+      for (let news = passed; this.#isOutdated && !this.isClosed; news = undefined) {
+        this.#isOutdated = false;
+        runDetached(() => this.#carryOut(this.#choose(news)));
+      }
+    } finally {
+      this.#isDeciding = false;
+    }
   }
 
-  /** Abandons the current endpoint and looks for another immediately, because watches and leases need a connection. */
+  #choose(passed: Situation<Endpoint>["passed"]): Choice<Endpoint> {
+    if (this.#current?.link === "none") this.#leave();
+    const nowMs = this.#clock.nowMs();
+    const endpoints = this.#ranked();
+    this.#trials.advance(trialReason(endpoints, this.#current), nowMs);
+    const situation = {
+      endpoints,
+      current: this.#current,
+      isRoundRobin: this.#options.policy === "roundRobin",
+      searchSinceMs: this.#searchSinceMs!,
+      quorumLostAtMs: this.#trials.quorumLostAtMs,
+      passed,
+    };
+    return chooseMember(situation, nowMs);
+  }
+
+  #carryOut({ use, dial, test, drop, lookAgainAtMs }: Choice<Endpoint>): void {
+    if (use?.isFallback && this.#forgetFallbacksIfReplaced()) return;
+    this.#timer?.cancel();
+    const delayMs = Math.min(lookAgainAtMs, this.#trials.nextRoundAtMs) - this.#clock.nowMs();
+    if (Number.isFinite(delayMs)) this.#timer = this.#clock.setTimer(Math.max(1, delayMs), () => this.#decide());
+    if (use !== this.#current || drop.length > 0) this.#isOutdated = true;
+    if (use !== undefined) this.#use(use);
+    for (const endpoint of dial) this.#dial(endpoint);
+    for (const endpoint of test) void this.#runTrial(endpoint);
+    for (const endpoint of drop) endpoint.release();
+    if (use !== undefined) this.#setState("ready");
+    else if (this.#state === "ready") this.#setState("searching");
+    // Deferred, because following another store restarts the watches and leases, one of which may be reporting a failure.
+    if (use === undefined) queueMicrotask(() => this.#endRoundIfOver());
+  }
+
+  #use(endpoint: Endpoint): void {
+    endpoint.markChosen();
+    if (endpoint === this.#current) return;
+    this.#current = endpoint;
+    this.#wasOnFallback = endpoint.isFallback;
+    // The next search starts from this endpoint.
+    if (this.#options.policy === "sticky" && !endpoint.isFallback) this.#next = this.#endpoints.indexOf(endpoint);
+    this.#wakeCalls();
+  }
+
+  #dial(endpoint: Endpoint): void {
+    this.#searchSinceMs ??= this.#clock.nowMs();
+    void runDetached(() => endpoint.dial()).then(() => this.#decide());
+  }
+
+  async #runTrial(endpoint: Endpoint): Promise<void> {
+    const reason = await this.#trials.run(endpoint);
+    endpoint.endTrial(reason !== undefined);
+    this.#decide(reason !== undefined && endpoint.link !== "none" ? { endpoint, reason } : undefined);
+  }
+
+  /** Begins a search even if no call is waiting, because watches and leases need a connection. */
   #leave(): void {
     this.#current = undefined;
-    if (this.#closing.signal.aborted || this.ready !== undefined) return;
-    // Without an alternative, keep using a connected member that is temporarily unavailable. Callers back off
-    // themselves.
-    if (this.#due().length === 0 || this.hasLostQuorum) this.#current = this.#bestConnected();
-    if (this.#current !== undefined) return void this.#returnFromFallback();
-    this.#setState("searching");
-    this.#startSearch();
+    this.#searchSinceMs = this.#clock.nowMs();
+    for (const endpoint of this.#ranked()) endpoint.startRound(this.#searchSinceMs);
+  }
+
+  /** After a round that has found no member, follows or rejects another store that it has found, and begins the next round. */
+  #endRoundIfOver(): void {
+    if (this.isClosed || this.#current !== undefined || !isRoundOver(this.#endpoints)) return;
+    this.#forgetFallbacksIfReplaced();
+    if (!this.#followsReplacement() && this.mismatch !== undefined) {
+      this.#setState("rejected");
+      this.#wakeCalls();
+    }
+    for (const endpoint of this.#endpoints) endpoint.startRound(this.#clock.nowMs());
+    if (!isRoundOver(this.#endpoints)) this.#decide();
+  }
+
+  #wakeCalls(): void {
+    this.#progress.resolve();
+    this.#progress = createDeferred();
   }
 
   #setState(state: PoolState): void {
@@ -290,12 +344,15 @@ export class EndpointPool {
   /**
    * Forgets the fallbacks if the configured endpoints lead to another store. New clients use that store, so a client that
    * stayed with surviving members of the old one could hold the same lock. Call it when no configured endpoint is usable.
+   * Returns whether it has forgotten any.
    */
-  #dropFallbacksIfReplaced(): void {
+  #forgetFallbacksIfReplaced(): boolean {
     const hasRestore = this.#endpoints.some(
       ({ mismatch }) => mismatch !== undefined && this.#options.isRestore(mismatch),
     );
-    if (this.#fallbacks.length > 0 && (hasRestore || this.mismatch !== undefined)) this.setAdvertised([]);
+    if (this.#fallbacks.length === 0 || (!hasRestore && this.mismatch === undefined)) return false;
+    this.setAdvertised([]);
+    return true;
   }
 
   /** Returns true if the client switches to the new store. Rejected endpoints are then retried immediately. */
@@ -322,206 +379,15 @@ export class EndpointPool {
     return new CallFailure(grpcStatus.unavailable, text, "unsent", cause);
   }
 
-  /** Resolves after the next round of the search, on timeout, or on abort. */
-  async #found(timeoutMs: number, signal: CancelSignal | undefined): Promise<void> {
-    this.#startSearch();
-    await waitAtMost(this.#clock, this.#search!.promise, timeoutMs, signal);
-  }
-
-  #startSearch(): void {
-    if (this.#search !== undefined || this.#closing.signal.aborted) return;
-    this.#search = createDeferred<void>();
-    void runDetached(() => this.#searchUntilFound()).finally(() => {
-      this.#search?.resolve();
-      this.#search = undefined;
-    });
-  }
-
-  async #searchUntilFound(): Promise<void> {
-    const fallBackAtMs = this.#clock.nowMs() + fallbackDelayMs;
-    const fallBack = (): void => {
-      // The attempts on dead hosts would keep the calls from a survivor until they time out.
-      if (this.hasLostQuorum) this.#useAtOnce(this.connected!);
-      else if (this.#clock.nowMs() >= fallBackAtMs || this.#endpoints.every(({ isDown }) => isDown))
-        this.#tryFallback();
-    };
-    const timer = repeat(this.#clock, staggerMs, fallBack);
-    try {
-      while (!this.#closing.signal.aborted) {
-        if (this.#current?.connection !== undefined) return this.#use(this.#current);
-        fallBack();
-        // A fallback that connects ends the round.
-        const raced = await Promise.race([this.#race(this.#due()), this.#search!.promise]);
-        if (!raced) this.#dropFallbacksIfReplaced();
-        const found = raced ?? this.connected;
-        if (found !== undefined) return this.#use(found);
-        if (this.#followsReplacement()) continue;
-        if (this.mismatch !== undefined) this.#setState("rejected");
-        // Wake the waiters after each round, so that they notice a store mismatch.
-        this.#search?.resolve();
-        this.#search = createDeferred<void>();
-        const nextMs = Math.min(...this.#endpoints.map((endpoint) => endpoint.retryAtMs));
-        this.#pause = new AbortController();
-        fallBack();
-        await sleep(this.#clock, Math.max(10, nextMs - this.#clock.nowMs()), this.#pause.signal, { ref: false });
-      }
-    } finally {
-      timer.cancel();
-    }
-  }
-
-  #use(endpoint: Endpoint): void {
-    this.#current = endpoint;
-    this.#wasOnFallback = endpoint.isFallback;
-    // The next search starts from this endpoint.
-    if (this.#options.policy === "sticky" && !endpoint.isFallback) this.#next = this.#endpoints.indexOf(endpoint);
-    this.#setState("ready");
-    void this.#returnFromFallback();
-  }
-
-  /** Uses an endpoint that was connected outside the search, and ends the search. */
-  #useAtOnce(endpoint: Endpoint): void {
-    this.#use(endpoint);
-    this.#search?.resolve();
-    this.#pause?.abort();
-  }
-
-  /** Whether every configured endpoint is down or has failed since its last successful call. */
-  get #mayFallBack(): boolean {
-    return this.#endpoints.every(({ isDown, failures }) => isDown || failures > 0);
-  }
-
-  /** Connects to the next fallback in the background, and uses it unless a working endpoint has been found by then. */
-  #tryFallback(): void {
-    const isNeeded = (): boolean =>
-      !this.isClosed && (this.#current?.connection === undefined || this.#current.failures > 0);
-    const now = this.#clock.nowMs();
-    const endpoint = this.#fallbacks.find((one) => one !== this.#current && !one.isConnecting && one.retryAtMs <= now);
-    if (endpoint === undefined || !isNeeded()) return;
-    endpoint.open().then(
-      () => {
-        if (!isNeeded() || endpoint.connection === undefined) return this.#dropSpare(endpoint);
-        this.#useAtOnce(endpoint);
-      },
-      () => this.#tryFallback(),
-    );
-  }
-
-  /** While a fallback is in use, checks whether a configured endpoint works again, so that a proxy is not bypassed. */
-  async #returnFromFallback(): Promise<void> {
-    if (this.#isReturning) return;
-    this.#isReturning = true;
-    const { connection, hasQuorum } = this.#options;
-    for (let attempt = 1; this.isOnFallback; attempt++) {
-      const delayMs = backoffMs(returnBackoff, attempt, connection.random);
-      await sleep(this.#clock, delayMs, this.#closing.signal, { ref: false });
-      for (const endpoint of this.#ranked()) {
-        if (!this.isOnFallback) break;
-        const isWorking = await endpoint.open().then(hasQuorum, () => false);
-        if (!isWorking || !this.isOnFallback || endpoint.connection === undefined) this.#dropSpare(endpoint);
-        else {
-          this.#use(endpoint);
-          // Drains the connections to the fallbacks, which moves their streams.
-          this.setAdvertised(this.#advertised, []);
-        }
-      }
-      if (this.isOnFallback) this.#dropFallbacksIfReplaced();
-    }
-    this.#isReturning = false;
-  }
-
-  /** Configured endpoints that are not in backoff, in order of preference. */
-  #due(): readonly Endpoint[] {
-    const now = this.#clock.nowMs();
-    return this.#ranked().filter((endpoint) => endpoint.retryAtMs <= now);
-  }
-
   /** The most preferred connected endpoint, even if it is in backoff. */
   #bestConnected(): Endpoint | undefined {
-    return [...this.#ranked(), ...this.#fallbacks].find((endpoint) => endpoint.connection !== undefined);
+    return this.#ranked().find((endpoint) => endpoint.connection !== undefined);
   }
 
-  /** Orders the configured endpoints by preference. Learners come last, because they serve very few requests. */
+  /** Orders all endpoints by preference: configured voters, configured learners, which serve very few requests, and fallbacks. */
   #ranked(): readonly Endpoint[] {
     const start = this.#options.policy === "pickFirst" ? 0 : this.#next;
     const ordered = this.#endpoints.map((_, index) => this.#endpoints[(start + index) % this.#endpoints.length]!);
-    const rank = (endpoint: Endpoint): number => Number(endpoint.identity?.isLearner === true);
-    return ordered.sort((a, b) => rank(a) - rank(b));
-  }
-
-  /** Closes a connection that lost the race, because unused connections are not checked for liveness. */
-  #dropSpare(endpoint: Endpoint): void {
-    if (this.#options.policy === "roundRobin" && !endpoint.isFallback) return;
-    // Deferred until the winner has become the current endpoint.
-    this.#clock.nextTurn(() => {
-      if (this.#current !== endpoint && this.#search === undefined) endpoint.drop(new Error("not needed"));
-    });
-  }
-
-  /**
-   * Resolves with the first endpoint that connects, or with undefined once every attempt has failed. The next attempt starts
-   * when one fails, or after `staggerMs`.
-   */
-  #race(candidates: readonly Endpoint[]): Promise<Endpoint | undefined> {
-    return new Promise((resolve) => {
-      const startMs = this.#clock.nowMs();
-      const untried = [...candidates];
-      let pendingCount = 0;
-      let isSettled = false;
-      let failedWinner: Endpoint | undefined;
-      let timer: Timer | undefined;
-      const settle = (winner: Endpoint | undefined): void => {
-        if (isSettled) return;
-        isSettled = true;
-        if (winner !== undefined && winner.failures > 0) failedWinner = winner;
-        timer?.cancel();
-        resolve(winner);
-      };
-      const startNext = (): void => {
-        // A fallback may have ended the search.
-        const isNeeded = !isSettled && !this.isClosed && this.#current?.connection === undefined;
-        if (!isNeeded || untried.length + pendingCount === 0) return void settle(undefined);
-        timer?.cancel();
-        timer = this.#clock.setTimer(staggerMs, startNext);
-        const endpoint = untried.shift() ?? this.#lateCandidate(this.#clock.nowMs() - startMs);
-        if (endpoint === undefined) return;
-        pendingCount += 1;
-        endpoint.open().then(
-          () => {
-            if (failedWinner !== undefined) this.#replace(failedWinner, endpoint);
-            settle(endpoint);
-            // A failed winner may be replaced within this turn, when it already has calls in flight.
-            if (endpoint !== failedWinner) this.#dropSpare(endpoint);
-          },
-          () => {
-            pendingCount -= 1;
-            startNext();
-          },
-        );
-      };
-      startNext();
-    });
-  }
-
-  /**
-   * Moves from a member that won a race only because it was still connected after a failure. A slow link looks like a hung
-   * member until it connects, and would otherwise lose every race. Successful calls since then do not keep the failed member,
-   * because it may serve reads and still ignore keepalives.
-   */
-  #replace(failed: Endpoint, connected: Endpoint): void {
-    const isSuitable = connected.connection?.liveness.isLeaderless === false && !connected.identity?.isLearner;
-    if (this.#current === failed && isSuitable) this.#use(connected);
-  }
-
-  /**
-   * Returns a voter whose backoff has ended during a race. It must not wait for the attempt on a hung member, which lasts
-   * for the connect timeout. After that time there is none, so that the race ends.
-   */
-  #lateCandidate(elapsedMs: number): Endpoint | undefined {
-    if (elapsedMs >= this.#options.connection.connectTimeoutMs) return undefined;
-    return this.#due().find(
-      ({ isConnecting, identity, connection }) =>
-        !isConnecting && !identity?.isLearner && (connection === undefined || elapsedMs >= reuseDelayMs),
-    );
+    return [...ordered.sort((a, b) => Number(a.isLearner) - Number(b.isLearner)), ...this.#fallbacks];
   }
 }

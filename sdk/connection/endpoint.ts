@@ -1,11 +1,11 @@
-// One endpoint: its address, its connection and its backoff state.
+// One endpoint: its address, its connection and its backoff. It records facts, and choose-member.ts decides.
 
 import { connectionChannel } from "../diagnostics.ts";
 import { StoreMismatchError } from "../errors.ts";
 import { onAbort } from "../internal/abort.ts";
-import { runDetached } from "../internal/async-context.ts";
 import { backoffMs } from "../internal/backoff.ts";
 import type { Address } from "./address.ts";
+import type { EndpointFacts, Turn } from "./choose-member.ts";
 import { Connection } from "./connection.ts";
 import type { ConnectionOptions } from "./connection-options.ts";
 import { CallFailure, grpcStatus, LivenessFailure } from "./grpc-status.ts";
@@ -30,13 +30,6 @@ export type Handshake = (
   endpoint: Pick<Endpoint, "mismatch" | "isFallback">,
 ) => Promise<HandshakeResult>;
 
-export interface EndpointListener {
-  /** The connection was lost. */
-  onClosed(endpoint: Endpoint): void;
-  /** The member has lost or regained its leader, or had none when the connection was opened. */
-  onLeaderChange(endpoint: Endpoint, connection: Connection): void;
-}
-
 interface Opened extends HandshakeResult {
   readonly connection: Connection;
 }
@@ -59,16 +52,20 @@ const hedgeShare = { afterHang: 0.1, normal: 0.3 } as const;
 /** How long calls may take to finish on an abandoned connection, in case its member has only just elected a leader. */
 const abandonDelayMs = 200;
 
-export class Endpoint {
+export class Endpoint implements EndpointFacts {
   readonly address: Address;
-  /** Whether the address comes from the member list, and not from the client's options. */
   readonly isFallback: boolean;
+  isAdvertised = false;
   readonly #options: ConnectionOptions;
   readonly #handshake: Handshake;
-  readonly #listener: EndpointListener;
+  readonly #onChange: () => void;
   #connection: Connection | undefined;
-  #opening: Promise<Connection> | undefined;
-  #isConnectingToLeader = false;
+  #link: Exclude<EndpointFacts["link"], "none"> = "new";
+  #turn: Turn = "due";
+  #trial: EndpointFacts["trial"] = "none";
+  #isDialing = false;
+  #triedAtMs = Number.MIN_SAFE_INTEGER;
+  #dialFailedAtMs = Number.MIN_SAFE_INTEGER;
   #isDown = false;
   #failures = 0;
   #retryAtMs = 0;
@@ -79,18 +76,19 @@ export class Endpoint {
   #livenessFactor = 1;
   readonly #closing = new AbortController();
 
+  /** @param onChange Called when the connection is lost, or its member has lost or regained its leader. */
   constructor(
     address: Address,
     isFallback: boolean,
     options: ConnectionOptions,
     handshake: Handshake,
-    listener: EndpointListener,
+    onChange: () => void,
   ) {
     this.address = address;
     this.isFallback = isFallback;
     this.#options = options;
     this.#handshake = handshake;
-    this.#listener = listener;
+    this.#onChange = onChange;
   }
 
   /** The connection, if it accepts new calls. */
@@ -107,11 +105,38 @@ export class Endpoint {
     return this.#hasLineage;
   }
 
-  get isConnecting(): boolean {
-    return this.#opening !== undefined;
+  get isLearner(): boolean {
+    return this.#identity?.isLearner === true;
   }
 
-  /** Whether the last connection attempt failed. */
+  get link(): EndpointFacts["link"] {
+    return this.connection === undefined ? "none" : this.#link;
+  }
+
+  get isLeaderless(): boolean {
+    return this.connection?.liveness.isLeaderless === true;
+  }
+
+  get turn(): Turn {
+    return this.#turn;
+  }
+
+  get trial(): EndpointFacts["trial"] {
+    return this.#trial;
+  }
+
+  get isDialing(): boolean {
+    return this.#isDialing;
+  }
+
+  get triedAtMs(): number {
+    return this.#triedAtMs;
+  }
+
+  get dialFailedAtMs(): number {
+    return this.#dialFailedAtMs;
+  }
+
   get isDown(): boolean {
     return this.#isDown;
   }
@@ -149,62 +174,91 @@ export class Endpoint {
     this.succeed();
   }
 
-  /** Returns the open connection or connects. Concurrent callers share one attempt. */
-  open(): Promise<Connection> {
-    const connection = this.connection;
-    if (connection !== undefined) return Promise.resolve(connection);
-    this.#opening ??= runDetached(() => this.#connect()).finally(() => {
-      this.#opening = undefined;
-    });
-    return this.#opening;
+  startRound(nowMs: number): void {
+    this.#turn = this.#retryAtMs <= nowMs ? "due" : "skipped";
   }
 
-  async #connect(): Promise<Connection> {
-    let opened: Opened;
+  setTrialDue(isDue: boolean): void {
+    if (this.#trial !== "running") this.#trial = isDue ? "due" : "none";
+  }
+
+  markChosen(): void {
+    if (this.#link === "new") this.#link = "working";
+  }
+
+  /** Connects, and records the result. Never rejects. */
+  async dial(): Promise<void> {
+    const { clock } = this.#options;
+    this.#isDialing = true;
+    this.#triedAtMs = clock.nowMs();
     try {
-      opened = await this.#attempt();
+      this.#adopt(await this.#attempt());
     } catch (error) {
       this.#onConnectFailed(error as Error);
-      throw error;
+      this.#turn = "failed";
+      this.#dialFailedAtMs = clock.nowMs();
+    } finally {
+      this.#isDialing = false;
     }
-    this.#adopt(opened);
-    return opened.connection;
   }
 
   /**
-   * Opens a connection, and keeps it only if it reaches a voter with a leader and passes `isBetter`. It then replaces a
-   * connection without a leader. Resolves with whether it was kept.
+   * Resolves with whether the endpoint leads to a voter with a leader that passes `test`. Never rejects. The trial counts as
+   * running until {@link endTrial}, so that its connection is not dropped before the result is known.
    */
-  async connectToLeader(isBetter: (connection: Connection) => Promise<boolean>): Promise<boolean> {
-    if (this.#isConnectingToLeader || this.isConnecting) return false;
-    this.#isConnectingToLeader = true;
+  async runTrial(test: (connection: Connection) => Promise<boolean>): Promise<boolean> {
+    this.#trial = "running";
+    this.#triedAtMs = this.#options.clock.nowMs();
+    const passes = async (candidate: Connection): Promise<boolean> =>
+      !candidate.liveness.isLeaderless &&
+      (await test(candidate)) &&
+      candidate.isUsable &&
+      !candidate.liveness.isLeaderless;
+    const { connection } = this;
+    if (connection === undefined || this.isLeaderless) return this.#connectIf(passes);
+    if (!(await connection.liveness.checkLeader()) || !(await passes(connection))) return false;
+    if (this.#link === "suspect") this.#link = "working";
+    return true;
+  }
+
+  endTrial(hasPassed: boolean): void {
+    this.#trial = hasPassed ? "none" : "failed";
+  }
+
+  /** Opens a connection, and keeps it only if it reaches a voter that `passes`. It then replaces one without a leader. */
+  async #connectIf(passes: (connection: Connection) => Promise<boolean>): Promise<boolean> {
     let opened: Opened;
-    let isSuitable: boolean;
     try {
       opened = await this.#attempt();
-      const { connection, identity } = opened;
-      isSuitable = !connection.liveness.isLeaderless && !identity?.isLearner && (await isBetter(connection));
     } catch (error) {
       if (this.connection === undefined) this.#onConnectFailed(error as Error);
       return false;
-    } finally {
-      this.#isConnectingToLeader = false;
     }
+    const stopListening = onAbort(this.#closing.signal, () => opened.connection.close());
+    const hasPassed = !opened.identity?.isLearner && (await passes(opened.connection));
+    stopListening();
     const previous = this.connection;
-    const isNeeded = !this.isConnecting && (previous === undefined || previous.liveness.isLeaderless);
-    if (!isNeeded || !isSuitable || this.#closing.signal.aborted) {
+    if (!hasPassed || this.#isDialing || (previous !== undefined && !this.isLeaderless)) {
       opened.connection.close();
       return false;
     }
     this.#retryAtMs = 0;
     this.#adopt(opened);
-    if (previous !== undefined) this.abandon(previous);
+    if (previous !== undefined) this.#abandon(previous);
     return true;
   }
 
+  /** Closes a connection that the client no longer needs. Its streams move to the endpoint in use. */
+  release(): void {
+    const { connection } = this;
+    if (connection === undefined) return;
+    if (this.isLeaderless) this.#abandon(connection);
+    else if (this.#link === "new") this.#destroy(new Error("not needed"));
+    else this.#drain("is no longer needed");
+  }
+
   /** Gives up a connection whose member has no leader. Its streams and waiting calls move at once, and the rest fail soon. */
-  abandon(connection: Connection): void {
-    if (!connection.isUsable) return;
+  #abandon(connection: Connection): void {
     const cause = new CallFailure(grpcStatus.unavailable, `the member at ${this.address.url} has no leader`, "sent");
     if (this.#connection === connection) this.#lost(cause);
     connection.drain(cause);
@@ -227,9 +281,11 @@ export class Endpoint {
     if (this.#mismatch !== undefined) this.#lastFailure = undefined;
     this.#mismatch = undefined;
     this.#connection = connection;
+    this.#link = "new";
     this.#publish("open", undefined);
-    connection.liveness.onLeaderChange = () => this.#listener.onLeaderChange(this, connection);
-    if (connection.liveness.isLeaderless) this.#listener.onLeaderChange(this, connection);
+    connection.liveness.onLeaderChange = this.#onChange;
+    // Reported while the dial is still running, so that no trial opens a second connection to this address at once.
+    if (connection.liveness.isLeaderless) this.#onChange();
   }
 
   /** Opens a connection and completes the handshake. */
@@ -286,7 +342,7 @@ export class Endpoint {
     if (isRetained) this.#failures = 0;
     this.fail(cause);
     this.#publish("closed", cause);
-    this.#listener.onClosed(this);
+    this.#onChange();
   }
 
   /** Resets the backoff and the liveness timeout after a successful call. */
@@ -301,6 +357,8 @@ export class Endpoint {
   fail(error: Error): void {
     this.#failures += 1;
     this.#lastFailure = error;
+    this.#link = "suspect";
+    if (this.#turn === "due") this.#turn = "skipped";
     const waitMs =
       error instanceof StoreMismatchError
         ? mismatchBackoffMs
@@ -310,11 +368,11 @@ export class Endpoint {
     // A proxy can keep a connection open across a restore. Only a new handshake shows whether it is one.
     if (error.code === "CLUSTER_MISMATCH" && this.#connection !== undefined) this.#retryAtMs = 0;
     this.#mismatch = error;
-    this.drop(error);
+    this.#destroy(error);
   }
 
   /** Destroys the connection. Calls in flight fail. */
-  drop(cause: Error): void {
+  #destroy(cause: Error): void {
     const connection = this.#connection;
     this.#connection = undefined;
     connection?.destroy(new CallFailure(grpcStatus.unavailable, cause.message, "sent", cause));
@@ -323,9 +381,13 @@ export class Endpoint {
   /** Drains the connection after the endpoint was removed from the list. */
   retire(): void {
     this.#closing.abort();
-    const text = `${this.address.url} was removed from the endpoints`;
-    this.#connection?.drain(new CallFailure(grpcStatus.unavailable, text, "sent"));
+    this.#drain("was removed from the endpoints");
+  }
+
+  #drain(reason: string): void {
+    const connection = this.#connection;
     this.#connection = undefined;
+    connection?.drain(new CallFailure(grpcStatus.unavailable, `${this.address.url} ${reason}`, "sent"));
   }
 
   close(): void {
