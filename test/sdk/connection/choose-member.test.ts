@@ -40,9 +40,9 @@ const states = {
 type State = keyof typeof states;
 type Named = EndpointFacts & { readonly name: string; readonly state: State };
 
-/** The endpoints `a` and `b` are configured, and `f` is a fallback. */
+/** The endpoints `a` and `b` are configured, and `f` and `g` are fallbacks. */
 const endpointsIn = (...chosen: readonly State[]): Named[] =>
-  chosen.map((state, at) => ({ ...idle, ...states[state], state, name: "abf"[at]!, isFallback: at === 2 }));
+  chosen.map((state, at) => ({ ...idle, ...states[state], state, name: "abfg"[at]!, isFallback: at >= 2 }));
 
 function* situations(): Generator<Situation<Named>> {
   const all = Object.keys(states) as State[];
@@ -132,6 +132,15 @@ rule("a fallback is dialed only if the configured endpoints have failed or take 
   if (use === undefined && (situation.searchSinceMs <= nowMs - 1000 || (a.isDown && b.isDown))) return dial.includes(f);
   const hasMemberFailed = [a, b].some(({ link, isAdvertised }) => link !== "none" && isAdvertised);
   return dial.includes(f) === (a.failures > 0 && b.failures > 0 && hasMemberFailed && f.turn === "due");
+});
+
+test("a second fallback is dialed only if the one in use has just failed", () => {
+  const dialed = (["working", "recovered", "failing"] as const).map((state) => {
+    const endpoints = endpointsIn("failing", "refused", state, "idle");
+    const rest = { isRoundRobin: false, searchSinceMs: 0, quorumLostAtMs: never, passed: undefined };
+    return namesOf(chooseMember({ endpoints, current: endpoints[2], ...rest }, nowMs).dial);
+  });
+  assert.deepEqual(dialed, ["", "", "g"]);
 });
 
 rule("only unused, outdone and bypassing connections are closed", (situation, { use, drop }) => {
