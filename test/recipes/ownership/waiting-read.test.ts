@@ -22,6 +22,8 @@ async function startWaiter({ start }: Simulation, options: Partial<ClientOptions
   for (;;) {
     const started = await start(options);
     await new Mutex(started.client, "lock-warm-up").runExclusive(() => undefined);
+    // A follower that has not applied the release would reject the waiting read.
+    await sleep(briefMs);
     if (await started.client.txn().if(isGone("lock", 1n)).commitWaiting({})) return started;
     await started.client.close();
   }
