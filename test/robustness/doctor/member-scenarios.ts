@@ -26,7 +26,7 @@ async function replace(cluster: DoctorCluster, finding: Finding): Promise<void> 
   const member = cluster.member(finding.values["member"]);
   if (cluster.isEtcd || finding.code === "store.corruptRejoin") await untilMembersCountAsHealthy();
   const output = await cluster.run(finding);
-  assert.match(finding.text, /move (any old|its) data aside/);
+  assert.match(finding.text, /move (any|the) files in its --data-dir and --wal-dir aside/);
   await cluster.kill(member);
   member.volume.wipe();
   if (finding.text.includes("--join")) {
