@@ -22,10 +22,16 @@ interface Batch {
 
 /** A pair has up to 8 operations, and the default of `--max-txn-ops` is 128. */
 const maxPairs = 15;
+/**
+ * A batch that is not full waits while this many are in flight. Otherwise workers that have once fallen out of step would
+ * keep sending one pair each.
+ */
+const maxInFlight = 4;
 
 export class JointCommits {
   readonly #client: Client;
   #open: Batch | undefined;
+  #inFlight = 0;
 
   constructor(client: Client) {
     this.#client = client;
@@ -36,11 +42,15 @@ export class JointCommits {
     if (this.#open?.session !== session) this.#flush();
     if (this.#open === undefined) {
       this.#open = { session, pairs: [], committed: Promise.withResolvers() };
-      this.#client.clock.nextTurn(() => this.#flush());
+      this.#client.clock.nextTurn(() => this.#flushIfIdle());
     }
     const { pairs, committed } = this.#open;
     if (pairs.push({ acknowledgement, claim }) === maxPairs) this.#flush();
     return committed.promise;
+  }
+
+  #flushIfIdle(): void {
+    if (this.#inFlight < maxInFlight) this.#flush();
   }
 
   #flush(): void {
@@ -61,6 +71,7 @@ export class JointCommits {
       .txn()
       .if(...acknowledgements.flatMap(({ compares }) => compares))
       .then(...acknowledgements.flatMap(({ success }) => success), claiming.asOp());
+    this.#inFlight += 1;
     try {
       const { succeeded, revision, responses } = await txn.commit({ signal: session.ended });
       const isClaimed = succeeded && (responses.at(-1) as TxnResult<[], []>).succeeded;
@@ -69,6 +80,10 @@ export class JointCommits {
     } catch (error) {
       for (const claim of claims) claim.onJointOutcome(isUnconfirmed(error) ? "unknown" : "notApplied");
       throw error;
+    } finally {
+      this.#inFlight -= 1;
+      // By the next turn, the workers of this batch may have joined the one that waits.
+      if (this.#open !== undefined) this.#client.clock.nextTurn(() => this.#flushIfIdle());
     }
   }
 }

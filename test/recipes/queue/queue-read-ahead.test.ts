@@ -35,9 +35,11 @@ async function followClaims(client: Client): Promise<() => number> {
   return () => max;
 }
 
+// Whether workers start in step is a matter of chance, so there are two runs with many.
 for (const [concurrency, length, maxTxnsPerItem] of [
   [1, 100, 1.3],
-  [50, 1500, 0.5],
+  [40, 1200, 0.4],
+  [50, 1500, 0.4],
 ] as const) {
   simulate(`a backlog takes few transactions, in order and within a concurrency of ${concurrency}`, async (world) => {
     const client = await world.connect();
