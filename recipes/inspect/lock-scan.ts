@@ -1,11 +1,11 @@
 // Finds the contenders of locks and elections. The store has no index of them, so they are found below a name or through
 // their leases, which are usually far fewer than keys.
 
-import { bytesCodec, type Client, type Key, type KeyValue, op } from "../../sdk/index.ts";
+import { bytesCodec, type Client, type Key, type KeyValue, type Op, op, QuorateError } from "../../sdk/index.ts";
 import { mapConcurrently } from "../../sdk/internal/map-concurrently.ts";
 import { ignoreDenial, type LeaseInfo } from "../../sdk/internal.ts";
 import { queuePrefix } from "../ownership/contenders.ts";
-import { kindOf } from "../ownership/lock-kinds.ts";
+import { kindOf, mayContend } from "../ownership/lock-kinds.ts";
 import { decodeSharedLimit, sharedLimitKey } from "../ownership/permit-limit.ts";
 import type { KeyWithLease } from "../ownership/waiter-spec.ts";
 import { classifyKey, isFlatLock, type RecipeKey } from "./key-classifier.ts";
@@ -33,7 +33,7 @@ export interface NameRead extends LockScan {
 }
 
 /** The keys that may be contenders, by name. */
-type Candidates = ReadonlyMap<string, readonly Key[]>;
+export type Candidates = ReadonlyMap<string, readonly Key[]>;
 
 const maxLeases = 5_000;
 const maxConcurrentRequests = 32;
@@ -47,8 +47,17 @@ const lockKinds: readonly RecipeKey["kind"][] = ["lock", "flatLock", "readWriteL
 /** Finds all locks through their leases. Rejects with `PERMISSION_DENIED` if the user may not list leases. */
 export async function findLocks(client: Client, signal: AbortSignal | undefined): Promise<LeaseScan> {
   const { candidates, ...scan } = await scanLeases(client, signal);
+  return { ...scan, locks: await readLocks(client, candidates, signal) };
+}
+
+/** Reads the locks whose candidates {@link scanLeases} has found. */
+export async function readLocks(
+  client: Client,
+  candidates: Candidates,
+  signal: AbortSignal | undefined,
+): Promise<readonly LockLine[]> {
   const overwritten = await findOverwritten(client, candidates, signal);
-  return { ...scan, locks: await readLines(client, new Map([...candidates, ...overwritten]), signal) };
+  return readLines(client, new Map([...candidates, ...overwritten]), signal);
 }
 
 /** Finds the locks among the first `maxKeys` keys of each prefix, for a user who may not list leases. */
@@ -60,15 +69,16 @@ export async function findLocksBelow(
   const lists = await Promise.all(prefixes.map((prefix) => listBelow(client, prefix, options)));
   const keys = lists.flatMap((list) => list.keys);
   const candidates = new Map<string, Key[]>();
+  const unrecognized: KeyWithLease[] = [];
   for (const info of keys) {
     const found = classifyKey(info.key, info.leaseId);
-    if (found !== undefined && !lockKinds.includes(found.kind)) continue;
-    // An overwritten key may have no recognizable form, but it is at most two levels below its name.
-    for (const name of (found === undefined ? parentsOf(info.key) : [found.name]).filter((one) =>
-      isCandidate(one, info),
-    ))
-      add(candidates, name, info.keyBytes);
+    if (found === undefined) unrecognized.push(info);
+    else if (lockKinds.includes(found.kind)) add(candidates, found.name, info.keyBytes);
   }
+  // An overwritten key is at most two levels below its name. Data can have the same form, so it counts only beside a
+  // contender that has its lease.
+  for (const info of unrecognized)
+    for (const name of parentsOf(info.key)) if (isCandidate(name, info)) candidates.get(name)?.push(info.keyBytes);
   const isTruncated = lists.some((list) => list.isTruncated);
   return { locks: await readLines(client, candidates, options.signal), isTruncated };
 }
@@ -110,9 +120,11 @@ function add(candidates: Map<string, Key[]>, name: string, key: Key): void {
   else candidates.set(name, [key]);
 }
 
-async function scanLeases(
+/** Finds the keys of the given kinds through their leases. It reads no values. */
+export async function scanLeases(
   client: Client,
   signal: AbortSignal | undefined,
+  kinds = lockKinds,
 ): Promise<Omit<LeaseScan, "locks"> & { readonly candidates: Candidates }> {
   const ids = await client.lease.list({ signal });
   const candidates = new Map<string, Key[]>();
@@ -127,7 +139,7 @@ async function scanLeases(
     leases.set(id, { ...lease, keys: [] });
     for (const key of lease.keys) {
       const found = classifyKey(key, id);
-      if (found !== undefined && lockKinds.includes(found.kind)) add(candidates, found.name, key);
+      if (found !== undefined && kinds.includes(found.kind)) add(candidates, found.name, key);
     }
   });
   return { candidates, leases, denial, isTruncated: ids.length > maxLeases };
@@ -144,14 +156,19 @@ async function findOverwritten(
 ): Promise<Candidates> {
   const relisted = new Map<string, readonly Key[]>();
   await mapConcurrently(inBatches([...known.keys()]), maxConcurrentRequests, async (names) => {
-    const read = client.txn().then(...names.map((name) => op.count({ prefix: queuePrefix(name) })));
-    const counts = (await read.commit({ signal }).catch(ignoreDenial))?.responses ?? [];
-    for (const [index, count] of counts.entries()) {
-      const name = names[index]!;
-      if (count <= known.get(name)!.length || count > maxKeysRelisted) continue;
-      const { keys } = await listKeyLeases(client, { prefix: queuePrefix(name) }, { limit: maxKeysRelisted, signal });
-      const listed = keys.filter((info) => isCandidate(name, info)).map(({ keyBytes }) => keyBytes);
-      relisted.set(name, [...known.get(name)!, ...listed]);
+    const countOps = names.map((name) => op.count({ prefix: queuePrefix(name) }));
+    const counts = (await readAll(client, countOps, signal).catch(ignoreDenial)) ?? [];
+    const crowded = names.filter((name, index) => {
+      const count = counts[index] ?? 0;
+      return count > known.get(name)!.length && count <= maxKeysRelisted;
+    });
+    // Most of these keys are data, whose values may be large.
+    const listOps = crowded.map((name) => op.keys({ prefix: queuePrefix(name) }, { limit: maxKeysRelisted }));
+    for (const [index, keys] of (await readAll(client, listOps, signal)).entries()) {
+      const name = crowded[index]!;
+      const leased = new Set(known.get(name));
+      const others = keys.filter((info) => !leased.has(info.key) && mayContend(name, info));
+      relisted.set(name, [...leased, ...others.map(({ keyBytes }) => keyBytes)]);
     }
   });
   return relisted;
@@ -187,17 +204,30 @@ async function readLines(
   });
 }
 
-async function readValues(
+function readValues(
   client: Client,
   keys: readonly Key[],
   signal: AbortSignal | undefined,
 ): Promise<readonly (KeyValue<Uint8Array> | undefined)[]> {
-  const values: (KeyValue<Uint8Array> | undefined)[] = [];
-  for (const batch of inBatches(keys)) {
-    const read = client.txn().then(...batch.map((key) => op.get(key, { codec: bytesCodec })));
-    values.push(...(await read.commit({ signal })).responses);
+  const reads = keys.map((key) => op.get(key, { codec: bytesCodec }));
+  return readAll(client, reads, signal);
+}
+
+/** Sends the reads in as few transactions as the server accepts. */
+async function readAll<T>(client: Client, reads: readonly Op<T>[], signal: AbortSignal | undefined): Promise<T[]> {
+  const results: T[] = [];
+  for (let size = readsPerTxn; results.length < reads.length;) {
+    const batch = reads.slice(results.length, results.length + size);
+    try {
+      const read = client.txn().then(...batch);
+      results.push(...(await read.commit({ signal })).responses);
+    } catch (error) {
+      // No API reports a lower `--max-txn-ops`.
+      if (batch.length === 1 || !(error instanceof QuorateError && error.code === "INVALID_ARGUMENT")) throw error;
+      size = batch.length >> 1;
+    }
   }
-  return values;
+  return results;
 }
 
 const inBatches = <T>(items: readonly T[]): readonly (readonly T[])[] =>

@@ -7,7 +7,7 @@ import { overdueAfterMs } from "../internal/run-monitor.ts";
 import { decodeCandidate, decodeRecord, nextSlotOf, type ScheduleRecord } from "../jobs/schedule-record.ts";
 import { lenientText } from "../ownership/contenders.ts";
 import type { LockEntry } from "./lock-line.ts";
-import { findLocks, type LeaseScan } from "./lock-scan.ts";
+import { type LeaseScan, readLocks, scanLeases } from "./lock-scan.ts";
 
 export interface ScheduleState {
   readonly name: string;
@@ -26,15 +26,20 @@ export async function findSchedules(
   client: Client,
   signal: AbortSignal,
 ): Promise<Pick<LeaseScan, "isTruncated" | "denial"> & { readonly schedules: readonly ScheduleState[] }> {
-  const { locks, isTruncated, denial } = await findLocks(client, signal);
-  const led = locks.filter(({ holders }) => holders[0]!.kind === "mutex");
-  const schedules = await mapConcurrently(led.slice(0, maxNames), maxConcurrentRequests, async ({ name, holders }) => {
+  const { candidates, isTruncated, denial } = await scanLeases(client, signal, ["lock"]);
+  // Few locks are schedules, so only those with a record are read.
+  const records = new Map<string, ScheduleRecord>();
+  await mapConcurrently([...candidates.keys()].slice(0, maxNames), maxConcurrentRequests, async (name) => {
     // A role on the prefix of a lock does not cover its name.
     const stored = await client.kv.get(name, { signal, codec: lenientText }).catch(ignoreDenial);
     const record = decodeRecord(stored?.value);
-    return record.pattern === undefined || record.since === undefined ? [] : [toState(name, record, holders[0]!)];
+    if (record.pattern !== undefined && record.since !== undefined) records.set(name, record);
   });
-  return { schedules: schedules.flat(), isTruncated: isTruncated || led.length > maxNames, denial };
+  const locks = await readLocks(client, new Map([...candidates].filter(([name]) => records.has(name))), signal);
+  const schedules = locks
+    .filter(({ holders }) => holders[0]!.kind === "mutex")
+    .map(({ name, holders }) => toState(name, records.get(name)!, holders[0]!));
+  return { schedules, isTruncated: isTruncated || candidates.size > maxNames, denial };
 }
 
 function toState(name: string, record: ScheduleRecord, { info, value }: LockEntry): ScheduleState {

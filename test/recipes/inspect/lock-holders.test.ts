@@ -1,10 +1,13 @@
 // Real contenders of every kind come and go. Each tool must name as holders exactly those whose acquisition has returned.
 import assert from "node:assert/strict";
+import { test } from "node:test";
 import { Election, Mutex, openSession, ReadWriteLock, Semaphore, type Session } from "../../../recipes/index.ts";
-import { findLocksBelow } from "../../../recipes/inspect/lock-scan.ts";
+import { findLocks, findLocksBelow } from "../../../recipes/inspect/lock-scan.ts";
+import { findSchedules } from "../../../recipes/inspect/schedules.ts";
 import { type Client, connect } from "../../../sdk/index.ts";
 import { createRandom } from "../../../server/lib/random.ts";
 import { systemClock } from "../../../server/lib/system/system-clock.ts";
+import { startTestServer } from "../../../server/testing/index.ts";
 import { LockView } from "../../../tools/console/live/lock-view.ts";
 import { explain } from "../../../tools/diagnostics/index.ts";
 import { lenientLiveness } from "../../sdk/harness.ts";
@@ -125,4 +128,63 @@ testEachStore("a permit without a limit of its own has the shared limit", async 
     ids.push(id.toString(16));
   }
   await assertViews(client, "pool", [ids.slice(0, 2), ids.slice(2)], "three foreign permits");
+});
+
+/** Adds a contender as etcdctl does, and returns its lease ID. */
+async function contend(client: Client, name: string, value = ""): Promise<string> {
+  const { id } = await client.lease.grant({ ttl: "5m" });
+  await client.kv.put(`${name}/${id.toString(16)}`, value, { leaseId: id });
+  return id.toString(16);
+}
+
+testEachStore("no list of locks shows updated data whose keys look like lease IDs", async ({ endpoint }) => {
+  await using client = await connect({ endpoints: endpoint, ...lenientLiveness });
+  for (const state of ["new", "paid"]) await client.kv.put("orders/1736350000000000", state);
+  assert.deepEqual((await findLocks(client, undefined)).locks, []);
+  assert.deepEqual((await findLocksBelow(client, [""], { maxKeys: 1000, signal: undefined })).locks, []);
+});
+
+testEachStore("a leased key at the name of a lock does not hide its holder", async ({ endpoint }) => {
+  await using client = await connect({ endpoints: endpoint, ...lenientLiveness });
+  await client.kv.put("/locks/a", "", { leaseId: (await client.lease.grant({ ttl: "5m" })).id });
+  const ids = [await contend(client, "/locks/a"), await contend(client, "/locks/a")];
+  assert.deepEqual((await readViews(client, "/locks/a")).explain, [[ids[0]], [ids[1]]]);
+});
+
+test("every tool reads more contenders than a transaction may have operations", async () => {
+  await using server = await startTestServer({ settings: { maxTxnOps: 4 } });
+  await using client = await connect({ ...server.clientOptions, ...lenientLiveness });
+  const ids: string[] = [];
+  for (let index = 0; index < 11; index++) {
+    ids.push(await contend(client, "jobs"));
+    await contend(client, `other/${index}`);
+  }
+  await assertViews(client, "jobs", [ids.slice(0, 1), ids.slice(1)], "11 contenders");
+});
+
+const large = "x".repeat(100_000);
+
+/** Connects a client that fails to receive {@link large}. */
+const connectWithoutLargeValues = (endpoints: string) =>
+  connect({ endpoints, ...lenientLiveness, maxReceiveBytes: large.length / 2 });
+
+testEachStore("the list of locks does not read the data under their names", async ({ endpoint }) => {
+  await using client = await connectWithoutLargeValues(endpoint);
+  const id = await contend(client, "orders/1");
+  await client.kv.put("orders/1/state", large);
+  const { locks } = await findLocks(client, undefined);
+  assert.deepEqual(idsOf(locks.flatMap(({ holders }) => holders)), [id]);
+});
+
+testEachStore("the search for schedules does not read the values of other locks", async ({ endpoint }) => {
+  await using client = await connectWithoutLargeValues(endpoint);
+  await contend(client, "primary", large);
+  await client.kv.put("/locks/report", large, { leaseId: (await client.lease.grant({ ttl: "5m" })).id });
+  await client.kv.put("nightly", JSON.stringify({ pattern: "0 0 * * * UTC", since: new Date() }));
+  await contend(client, "nightly");
+  const { schedules } = await findSchedules(client, new AbortController().signal);
+  assert.deepEqual(
+    schedules.map(({ name }) => name),
+    ["nightly"],
+  );
 });

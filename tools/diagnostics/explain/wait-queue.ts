@@ -16,7 +16,9 @@ interface ReadLine extends Pick<NameRead, "keys" | "sharedPermits"> {
 export async function readLine({ client, name, signal }: ExplainContext): Promise<ReadLine> {
   const { locks, keys, sharedPermits, isTruncated } = await readLock(client, name, { maxKeys, signal });
   const truncation = isTruncated ? [finding("warning", "name.truncated", { prefix: `${name}/`, count: maxKeys })] : [];
-  return { line: locks[0], keys, sharedPermits, truncation };
+  // A leased key at the name itself has the form of a lock too, but the contenders below the name do not wait for it.
+  const line = locks.find(({ holders }) => holders[0]!.key !== name) ?? locks[0];
+  return { line, keys, sharedPermits, truncation };
 }
 
 /** Returns the contenders that have left, most recent first. `remarks` say why there may be none. */
