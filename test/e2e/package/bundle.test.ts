@@ -63,8 +63,8 @@ test("a chunk sees changes to a variable of another, and the named exports of a 
   const sources = {
     "counter.js": "export let count = 0; export const add = (step) => count += step;",
     "step.cjs": "exports.step = 2;",
-    "reader.js": 'import { count } from "./counter.js"; export const read = () => count;',
-    "main.js": `Promise.all([import("./counter.js"), import("./reader.js"), import("./step.cjs")]).then(
+    "reader.js": `import { count } from "${input}/counter.js"; export const read = () => count;`,
+    "main.js": `Promise.all([import("${input}/counter.js"), import("${input}/reader.js"), import("${input}/step.cjs")]).then(
       ([counter, { read }, { step }]) => console.log([counter.add(step), counter.count, read()].join()));`,
   };
   for (const [name, source] of Object.entries(sources)) writeFileSync(join(input, name), source);
