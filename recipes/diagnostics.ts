@@ -73,7 +73,7 @@ export interface RecipeDiagnostics {
   };
   /** Published when a job, a queue handler or a callback of a configuration does not make progress. */
   "quorate:job": {
-    readonly kind: "schedule" | "singleton" | "shard" | "once" | "queue" | "topic" | "config";
+    readonly kind: "schedule" | "singleton" | "shard" | "once" | "queue" | "topic" | "config" | "lock";
     /**
      * `slow`: a run without a `runTimeout` takes long. `timeout`: a run exceeded its `runTimeout`. `stuck`: a run continues
      * although its signal has aborted. `skipped`: slots of a schedule were not run. `waiting`: an item of a queue has
@@ -85,6 +85,22 @@ export interface RecipeDiagnostics {
     /** Number of skipped slots; 1 for the other events. */
     readonly count: number;
   };
+  /** Published when a run of a schedule, or of a singleton's task, has ended and is recorded. */
+  "quorate:job-run": {
+    readonly kind: "schedule" | "singleton";
+    readonly name: string;
+    readonly state: "done" | "failed" | "interrupted";
+    /** `undefined` if another instance crashed during the run. */
+    readonly durationMs: number | undefined;
+    /** How many runs have failed since the last success, on any instance; at most 10. */
+    readonly failures: number;
+  };
+  /** Published by the leader of a schedule when it waits for a slot or starts a run, and when it stops leading. */
+  "quorate:schedule": {
+    readonly name: string;
+    /** The next slot; `undefined` if there is none, or if this instance has stopped leading. */
+    readonly nextRunAt: Date | undefined;
+  };
 }
 
 export type OwnershipDiagnostics = RecipeDiagnostics["quorate:ownership"];
@@ -93,6 +109,8 @@ export type ResolutionDiagnostics = RecipeDiagnostics["quorate:resolution"];
 export type RequestDiagnostics = RecipeDiagnostics["quorate:request"];
 export type ConfigDiagnostics = RecipeDiagnostics["quorate:config"];
 export type JobDiagnostics = RecipeDiagnostics["quorate:job"];
+export type JobRunDiagnostics = RecipeDiagnostics["quorate:job-run"];
+export type ScheduleDiagnostics = RecipeDiagnostics["quorate:schedule"];
 
 export const ownershipChannel = channel("quorate:ownership");
 export const registrationChannel = channel("quorate:registration");
@@ -100,3 +118,5 @@ export const resolutionChannel = channel("quorate:resolution");
 export const requestChannel = channel("quorate:request");
 export const configChannel = channel("quorate:config");
 export const jobChannel = channel("quorate:job");
+export const jobRunChannel = channel("quorate:job-run");
+export const scheduleChannel = channel("quorate:schedule");

@@ -34,6 +34,7 @@ export {
   type ServiceReports,
 } from "./inspect/config-reports.ts";
 export { type Guess, guessFromKey, identify, type Known, resolveKind } from "./inspect/identify.ts";
+export { findRecordedJobs } from "./inspect/jobs.ts";
 export { classifyKey } from "./inspect/key-classifier.ts";
 export { checkLeaseNamespace, listKeyLeases, readLease, type VisibleLease } from "./inspect/key-leases.ts";
 export {
@@ -47,11 +48,11 @@ export {
 export { findLocks, findLocksBelow, type NameRead, readLock } from "./inspect/lock-scan.ts";
 export { maxScannedNames, NameScan } from "./inspect/name-scan.ts";
 export { type QueueClaim, type QueueState, readQueueState } from "./inspect/queue-state.ts";
-export { findSchedules, type ScheduleState } from "./inspect/schedules.ts";
 export { isOwnerFailing, shardStatusOf } from "./inspect/shard-status.ts";
 export { isAllowed } from "./internal/denied-lease.ts";
 export { readLeases } from "./internal/read-leases.ts";
 export { retryRead, timeLimit, waitForCluster } from "./internal/waiting.ts";
+export type { StoredJob } from "./jobs/job-info.ts";
 export { type HolderInfo, parseHolder } from "./ownership/contenders.ts";
 export type { KeyWithLease } from "./ownership/waiter-spec.ts";
 export { longWaitMs } from "./queue/backlog-monitor.ts";

@@ -8,6 +8,7 @@ export interface RecipeKey {
    * - `lock`: also an election, which differs only in its values.
    * - `flatLock`: a lock that is a single key.
    * - `queue`: the state of a queue, which excludes each `readyItem`.
+   * - `job`: a record of a schedule or singleton.
    * - `receipt`: an idempotency key.
    */
   readonly kind:
@@ -20,6 +21,7 @@ export interface RecipeKey {
     | "queue"
     | "readyItem"
     | "shards"
+    | "job"
     | "receipt";
   readonly name: string;
   /** The side of a read-write lock. */
@@ -55,6 +57,7 @@ const leasedForms: Forms = [
 
 const unleasedForms: Forms = [
   ["shards", shards],
+  ["job", /^(?<name>.+)\/\/job\/(?:history|control\/(?:pause|request))$/s],
   ["readyItem", /^(?<name>.+)\/\d{5}\/\d{16}(?:[-=][^/]+)?$/s],
   ["queue", queueState],
   // Go's producers write only a key per priority.

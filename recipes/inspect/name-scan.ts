@@ -1,4 +1,4 @@
-// Finds the names of queues and of sets of shards. The store has no index of them, so their keys are found by a bounded scan.
+// Finds the names of queues, jobs and sets of shards. The store has no index of them, so their keys are found by a bounded scan.
 
 import type { Client } from "../../sdk/index.ts";
 import { keyIdentity } from "../../sdk/internal.ts";
@@ -26,6 +26,7 @@ export class NameScan {
   /** Of queues. */
   readonly names = new Set<string>();
   readonly shardNames = new Set<string>();
+  readonly jobNames = new Set<string>();
   /** The keys of configuration reports, in any namespace and under any service prefix. */
   readonly configReports: string[] = [];
   isTruncated = false;
@@ -52,6 +53,7 @@ export class NameScan {
         if (name !== undefined) this.names.add(name);
         const found = classifyKey(key, 0n);
         if (found?.kind === "shards") this.shardNames.add(found.name);
+        if (found?.kind === "job") this.jobNames.add(found.name);
       }
       if (page.length < pageSize) return;
       range = restOf(prefix, this.#after(keyIdentity(page[0]!.keyBytes), keyIdentity(page.at(-1)!.keyBytes)));

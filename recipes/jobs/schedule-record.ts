@@ -8,7 +8,7 @@ import { createCron } from "./slot-cursor.ts";
  * @experimental
  */
 export interface ScheduleRun {
-  /** The scheduled time of the run. */
+  /** The scheduled time of the run, or the start of a requested one. */
   readonly scheduledAt: Date;
   /**
    * `failed` if the run threw or exceeded `runTimeout`. `interrupted` if its signal aborted at the end of the grace period.
@@ -58,11 +58,17 @@ export function decodeCandidate(text: string): CandidateRecord | undefined {
 export const positionOf = ({ run, since }: ScheduleRecord): Date =>
   new Date(Math.max(run?.scheduledAt.getTime() ?? 0, since?.getTime() ?? 0));
 
+/** Splits {@link ScheduleRecord.pattern}. */
+export function splitPattern(stored = ""): Record<"pattern" | "timeZone", string | undefined> {
+  const [, pattern, timeZone] = /^(.*) (\S+)$/.exec(stored) ?? [];
+  return { pattern, timeZone };
+}
+
 /** Returns the first slot that was neither started nor skipped, or `undefined` if there is none or the pattern is invalid. */
 export function nextSlotOf(record: ScheduleRecord): Date | undefined {
-  const [, pattern = "", timezone = ""] = /^(.*) (\S+)$/.exec(record.pattern ?? "") ?? [];
+  const { pattern = "", timeZone = "" } = splitPattern(record.pattern);
   try {
-    return createCron(pattern, timezone).nextRun(positionOf(record)) ?? undefined;
+    return createCron(pattern, timeZone).nextRun(positionOf(record)) ?? undefined;
   } catch {
     return undefined;
   }
@@ -103,5 +109,5 @@ function parseObject(text = "{}"): { readonly [field: string]: unknown } {
   }
 }
 
-const toDate = (value: unknown): Date | undefined =>
+export const toDate = (value: unknown): Date | undefined =>
   typeof value === "string" && !Number.isNaN(Date.parse(value)) ? new Date(value) : undefined;

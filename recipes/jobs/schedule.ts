@@ -2,10 +2,19 @@
 // finish, so that its successor knows where to continue.
 //   <name>           the last run and the pattern in effect; see schedule-record.ts
 //   <name>/<lease>   election candidates; see placement.ts for which of them leads
+//   <name>//job/     results, a pause and a requested run; see job-records.ts
 
 import { hostname } from "node:os";
 import type { Cron } from "croner";
-import { type CallOptions, type Client, compare, type Duration, op, QuorateError } from "../../sdk/index.ts";
+import {
+  type CallOptions,
+  type Client,
+  compare,
+  type Duration,
+  type KeyValue,
+  op,
+  QuorateError,
+} from "../../sdk/index.ts";
 import { onAbort } from "../../sdk/internal/abort.ts";
 import { ContextEmitter } from "../../sdk/internal/async-context.ts";
 import { repeat, sleep, waitAtMost } from "../../sdk/internal/clock.ts";
@@ -13,22 +22,28 @@ import { checkCallOptions, checkChoice, checkOptions, checkType } from "../../sd
 import { safeEmit } from "../../sdk/internal/safe-emit.ts";
 import { type Warn, warnFor } from "../../sdk/internal/warn.ts";
 import { createDeadlineSignal, toMs } from "../../sdk/internal.ts";
+import { scheduleChannel } from "../diagnostics.ts";
 import type { Leadership } from "../election/election.ts";
 import { reasonOf } from "../errors.ts";
 import { emitFailure } from "../internal/callbacks.ts";
 import { checkClient } from "../internal/check-client.ts";
 import { RunMonitor, toRunTimeoutMs } from "../internal/run-monitor.ts";
-import { anySignal, readFromCluster, retry, WaitDeadline, waitForCompletion } from "../internal/waiting.ts";
-import { checkedName, lenientText } from "../ownership/contenders.ts";
-import { Placement, takeOrdinal } from "./placement.ts";
+import { anySignal, waitForCompletion } from "../internal/waiting.ts";
+import { checkedName } from "../ownership/contenders.ts";
+import { JobControls } from "./job-controls.ts";
 import {
-  type CandidateRecord,
-  decodeRecord,
-  encodeRecord,
-  positionOf,
-  type ScheduleRecord,
-  type ScheduleRun,
-} from "./schedule-record.ts";
+  decodeOrder,
+  emptyHistory,
+  identifyError,
+  type JobResult,
+  pauseKey,
+  publishResult,
+  type RunStart,
+  withResult,
+} from "./job-records.ts";
+import { Placement, takeOrdinal } from "./placement.ts";
+import { type CandidateRecord, positionOf, type ScheduleRecord, type ScheduleRun } from "./schedule-record.ts";
+import { readSchedule, ScheduleStore } from "./schedule-store.ts";
 import {
   isCausedByAbort,
   Singleton,
@@ -53,7 +68,7 @@ export interface ScheduleOptions extends SingletonOptions {
    * - `none`: skip them and wait for the next slot.
    *
    * Slots from before the schedule was first deployed, or before its pattern or time zone changed, are never run.
-   * Skipped slots are reported as a `warning`.
+   * Skipped slots are reported as a `warning`. The slots of a pause are run afterwards only with `all`.
    */
   readonly missed?: "latest" | "all" | "none";
   /**
@@ -78,10 +93,20 @@ export interface ScheduleOptions extends SingletonOptions {
  * @experimental
  */
 export interface ScheduleContext extends SingletonContext {
-  /** The scheduled time of this run. It is unique per slot, so it can serve as an idempotency key. */
+  /** The scheduled time of this run, or the start of a requested one. It is unique, so it can serve as an idempotency key. */
   readonly scheduledAt: Date;
   /** Aborts when the run must stop: it exceeded `runTimeout`, leadership was lost, or the grace period of `close()` ended. */
   readonly signal: AbortSignal;
+}
+
+/** The state of one leadership. */
+interface Term {
+  readonly context: SingletonContext;
+  readonly store: ScheduleStore;
+  readonly controls: JobControls;
+  /** A slot that the previous leader did not finish, with the number of its crashes. */
+  retry: { readonly slot: Date; readonly crashes: number } | undefined;
+  mustResign: boolean;
 }
 
 const defaultGracePeriodMs = 10_000;
@@ -128,6 +153,7 @@ export class Schedule
   readonly #pattern: string;
   readonly #body: (context: ScheduleContext) => unknown;
   readonly #slots: SlotCursor;
+  readonly #keepsPausedSlots: boolean;
   readonly #runTimeoutMs: number;
   readonly #retriesInterrupted: boolean;
   readonly #gracePeriodMs: number | undefined;
@@ -137,8 +163,6 @@ export class Schedule
   #closing: Promise<boolean> | undefined;
   /** Keeps reporting the last run that was abandoned. Earlier ones are dropped, so that their timers do not accumulate. */
   #abandoned: RunMonitor | undefined;
-  /** The mod revision of the record when this instance last wrote it or found it changed. */
-  #revision = 0n;
 
   /** @internal Use {@link startSchedule}. */
   constructor(
@@ -173,6 +197,7 @@ export class Schedule
     this.#pattern = `${pattern.trim().replace(/\s+/g, " ")} ${timeZone}`;
     this.#body = body;
     this.#slots = new SlotCursor(client.clock, name, this.#cron, missed, this.#warn);
+    this.#keepsPausedSlots = missed === "all";
     this.#runTimeoutMs = toRunTimeoutMs(runTimeout);
     this.#retriesInterrupted = retryInterrupted;
     this.#gracePeriodMs = gracePeriod === undefined ? undefined : toMs(gracePeriod, "gracePeriod");
@@ -214,12 +239,13 @@ export class Schedule
   }
 
   /**
-   * Returns the most recent run in the cluster, or `undefined` if there has been none.
+   * Returns the run of the most recent slot in the cluster, or `undefined` if there has been none. {@link inspectJob} also
+   * has requested runs.
    *
    * @throws {TimeoutError} `timeout` (default: `"30s"`) elapsed.
    */
   async lastRun(options: CallOptions = {}): Promise<ScheduleRun | undefined> {
-    return (await this.#read(options)).run;
+    return (await readSchedule(this.#client, this.name, options)).record.run;
   }
 
   /**
@@ -247,55 +273,53 @@ export class Schedule
     return finished !== undefined;
   }
 
-  #read(options: CallOptions): Promise<ScheduleRecord> {
-    return readFromCluster(this.#client, `the last run of ${this.name}`, options, async (signal) =>
-      decodeRecord((await this.#client.kv.get(this.name, { codec: lenientText, signal }))?.value),
-    );
-  }
-
-  /** Runs slots while this instance is the leader. Returning resigns. */
+  /** Runs slots and requests while this instance is the leader. Returning resigns. */
   async #lead(context: SingletonContext): Promise<void> {
     const { signal, leadership } = context;
-    let record = await this.#takeOver(leadership, signal);
+    const store = await this.#takeOver(leadership, signal);
     using placement = new Placement(this.#client, leadership, this.#pattern, this.#warn);
-    let mustResign = false;
-    if (record.run !== undefined) {
-      this.#checkClockSkew(record.run);
-      const retried = await this.#recover(record.run, record, context);
-      mustResign = retried?.timedOut === true;
-      record = retried ?? record;
-    }
+    using controls = new JobControls(this.#client, this.name, this.#warn);
+    using _published = { [Symbol.dispose]: () => this.#publishNext(undefined) };
+    const term: Term = { context, store, controls, retry: await this.#recover(store), mustResign: false };
     while (!signal.aborted) {
-      const slot = this.#closing === undefined ? this.#slots.next() : undefined;
-      if (slot === undefined) return await new Promise((resolve) => onAbort(signal, resolve));
+      if (this.#closing !== undefined) return await new Promise<void>((resolve) => onAbort(signal, resolve));
+      this.#publishNext(this.nextRunAt);
+      const slot = term.retry?.slot ?? this.#slots.next();
       const { position } = this.#slots;
-      if (position > positionOf(record)) {
-        // Otherwise the next leader would report these skipped slots again, or run them.
-        record = { ...record, since: position };
-        await this.#write(record, leadership);
-      }
-      if (!mustResign) await this.#waitForSlot(slot, signal, placement.misplaced);
+      // Otherwise the next leader would report these skipped slots again, or run them.
+      if (position > positionOf(store.record)) await store.write({ record: { ...store.record, since: position } });
+      if (!term.mustResign && controls.request === undefined)
+        await this.#waitUntil(slot, signal, placement.misplaced, controls.changed);
       if (signal.aborted) return;
-      if (mustResign || placement.misplaced.aborted) {
-        return await this.#write({ ...record, handedOverAt: this.#now() }, leadership);
+      if (term.mustResign || placement.misplaced.aborted) {
+        await store.write({ record: { ...store.record, handedOverAt: this.#now() } });
+        return;
       }
-      if (slot > this.#now()) continue;
-      const ended = await this.#start(slot, { ...record, crashes: 0 }, context);
-      // A run that timed out may have left work behind. Only a new leadership, with a new token, fences that work.
-      mustResign = ended?.timedOut === true;
-      record = ended ?? record;
+      // While this instance is stopping, the slot or the request stays due for the next leader.
+      if (this.#closing !== undefined) continue;
+      const { request } = controls;
+      if (request !== undefined) await this.#track(this.#runRequested(request, term));
+      else if (slot !== undefined && slot <= this.#now()) await this.#runUnlessPaused(slot, term);
     }
   }
 
   /** Reads the record, stores this instance's pattern, and continues where the previous leader stopped. */
-  async #takeOver(leadership: Leadership, signal: AbortSignal): Promise<ScheduleRecord> {
-    const stored = await this.#read({ signal, timeout: Number.POSITIVE_INFINITY });
-    const record = { ...stored, pattern: this.#pattern, since: this.#effectiveSince(stored) };
-    if (stored.pattern !== this.#pattern) await this.#write(record, leadership);
+  async #takeOver(leadership: Leadership, signal: AbortSignal): Promise<ScheduleStore> {
+    const stored = await readSchedule(this.#client, this.name, { signal, timeout: Number.POSITIVE_INFINITY });
+    const record = { ...stored.record, pattern: this.#pattern, since: this.#effectiveSince(stored.record) };
+    const history = stored.history?.kind === "schedule" ? stored.history : emptyHistory("schedule");
+    const store = new ScheduleStore(this.#client, leadership, { ...stored, record, history });
+    // Tools find a schedule without an instance by its history.
+    if (stored.record.pattern !== this.#pattern || stored.history !== history) await store.write({ history });
     // The previous leader was available during a handover, so the slots that passed meanwhile do not count as missed.
-    const { handedOverAt } = stored;
+    const { handedOverAt } = record;
     this.#slots.reset(positionOf(record), handedOverAt && new Date(handedOverAt.getTime() + maxHandoverMs));
-    return record;
+    if (record.run !== undefined) this.#checkClockSkew(record.run);
+    return store;
+  }
+
+  #publishNext(nextRunAt: Date | undefined): void {
+    scheduleChannel.publish({ name: this.name, nextRunAt });
   }
 
   #checkClockSkew({ scheduledAt, by }: ScheduleRun): void {
@@ -307,12 +331,13 @@ export class Schedule
     );
   }
 
-  /** Returns when the slot is due or one of the signals has aborted. */
-  async #waitForSlot(slot: Date, ...signals: readonly AbortSignal[]): Promise<void> {
+  /** Returns at `time`, or when one of the signals has aborted. */
+  async #waitUntil(time: Date | undefined, ...signals: readonly AbortSignal[]): Promise<void> {
     const { clock } = this.#client;
+    const timeMs = time?.getTime() ?? Number.POSITIVE_INFINITY;
     using scope = anySignal(...signals);
-    while (slot.getTime() > clock.wallMs() && !scope.signal.aborted) {
-      await sleep(clock, Math.min(slot.getTime() - clock.wallMs(), sleepMs), scope.signal, { ref: false });
+    while (timeMs > clock.wallMs() && !scope.signal.aborted) {
+      await sleep(clock, Math.min(timeMs - clock.wallMs(), sleepMs), scope.signal, { ref: false });
     }
   }
 
@@ -322,61 +347,137 @@ export class Schedule
     return pattern === this.#pattern && since !== undefined && since < now ? since : now;
   }
 
-  /** Repeats a run that the previous leader did not finish, or records its failure. Returns the new record, if any. */
-  async #recover(
-    last: ScheduleRun,
-    record: ScheduleRecord,
-    context: SingletonContext,
-  ): Promise<ScheduleRecord | undefined> {
+  /** Records the failure of a run that the previous leader did not finish, or returns its slot if that is to be repeated. */
+  async #recover(store: ScheduleStore): Promise<Term["retry"]> {
+    const lost = (by: string): string =>
+      `its instance (${by}) crashed or lost leadership. Check whether its work was done`;
+    const { requested } = store.history;
+    if (requested !== undefined)
+      await this.#recordCrash(store, store.record, requested, requested.startedAt, lost(requested.by));
+    const { run } = store.record;
     const mayRetry = this.#retriesInterrupted;
-    if (last.state !== "running" && !(last.state === "interrupted" && mayRetry)) return undefined;
-    const crashes = record.crashes + (last.state === "running" ? 1 : 0);
-    if (mayRetry && crashes < maxCrashes) return this.#start(last.scheduledAt, { ...record, crashes }, context);
-    const failed: ScheduleRecord = {
-      ...record,
-      crashes,
-      timedOut: undefined,
-      run: { ...last, state: "failed", finishedAt: this.#now() },
-    };
-    await this.#write(failed, context.leadership);
-    const text = mayRetry
-      ? `failed to finish the run: its instance crashed or lost leadership ${crashes} times. The slot is skipped`
-      : `failed to finish the run: its instance (${last.by}) crashed or lost leadership. Check whether its work ` +
-        "was done, and set retryInterrupted if such a run can be repeated safely";
-    this.#reportFailure(new QuorateError("RUN_INTERRUPTED", text, { outcome: "unknown" }), last.scheduledAt);
-    return failed;
+    if (run?.state !== "running" && !(run?.state === "interrupted" && mayRetry)) return undefined;
+    const crashes = store.record.crashes + (run.state === "running" ? 1 : 0);
+    if (mayRetry && crashes < maxCrashes) return { slot: run.scheduledAt, crashes };
+    const failed: ScheduleRun = { ...run, state: "failed", finishedAt: this.#now() };
+    const cause = mayRetry
+      ? `its instance crashed or lost leadership ${crashes} times. The slot is skipped`
+      : `${lost(run.by)}, and set retryInterrupted if such a run can be repeated safely`;
+    const record = { ...store.record, crashes, timedOut: undefined, run: failed };
+    await this.#recordCrash(
+      store,
+      record,
+      { startedAt: run.startedAt, by: run.by, requestedBy: undefined },
+      run.scheduledAt,
+      cause,
+    );
+    return undefined;
   }
 
-  /** Runs the slot and returns the new record, unless this instance is stopping. The slot then stays due for the next leader. */
-  async #start(slot: Date, record: ScheduleRecord, context: SingletonContext): Promise<ScheduleRecord | undefined> {
-    if (context.signal.aborted || this.#closing !== undefined) return undefined;
-    this.#slots.onStarted(slot);
-    const running = this.#run(slot, { ...record, handedOverAt: undefined }, context);
+  async #recordCrash(
+    store: ScheduleStore,
+    record: ScheduleRecord,
+    start: RunStart,
+    slot: Date,
+    cause: string,
+  ): Promise<void> {
+    const error = new QuorateError("RUN_INTERRUPTED", `failed to finish the run: ${cause}`, { outcome: "unknown" });
+    const result = { ...start, state: "failed", durationMs: undefined, error: identifyError(error) } as const;
+    await store.write({ record, history: withResult(store.history, result) });
+    publishResult(this.name, store.history);
+    this.#reportFailure(error, slot);
+  }
+
+  /** Lets `close` wait for a run. */
+  #track<T>(running: Promise<T>): Promise<T> {
     this.#running = Promise.allSettled([running]);
     return running;
   }
 
-  async #run(slot: Date, record: ScheduleRecord, context: SingletonContext): Promise<ScheduleRecord> {
-    const by = `${hostname()} ${process.pid}`;
+  async #runUnlessPaused(slot: Date, term: Term): Promise<void> {
+    const { changed } = term.controls;
+    if (await this.#track(this.#runSlot(slot, term))) return;
+    if (!this.#keepsPausedSlots && term.retry === undefined) return this.#slots.onStarted(slot);
+    await this.#waitUntil(new Date(this.#client.clock.wallMs() + sleepMs), term.context.signal, changed);
+  }
+
+  /** Returns `false` if the schedule is paused. The store decides that, because the watch may lag. */
+  async #runSlot(slot: Date, term: Term): Promise<boolean> {
+    const { store } = term;
+    const start = this.#startNow(undefined);
     const run: ScheduleRun = {
       scheduledAt: slot,
       state: "running",
-      startedAt: this.#now(),
+      startedAt: start.startedAt,
       finishedAt: undefined,
-      by,
+      by: start.by,
     };
-    await this.#write({ ...record, run }, context.leadership);
-    const { failure, isTimedOut } = await this.#callBody(slot, context);
+    const record = { ...store.record, crashes: term.retry?.crashes ?? 0, handedOverAt: undefined, run };
+    if (!(await store.write({ record, condition: compare(pauseKey(this.name)).missing() }))) return false;
+    term.retry = undefined;
+    this.#slots.onStarted(slot);
+    await this.#execute(slot, start, term, (end, isTimedOut) => ({
+      ...record,
+      run: end,
+      timedOut: isTimedOut || undefined,
+    }));
+    return true;
+  }
+
+  /**
+   * The write that records the start consumes the request, so no leader runs it again. The schedule's record does not
+   * change, so the run neither replaces a slot nor is repeated like one.
+   */
+  async #runRequested(request: KeyValue, term: Term): Promise<void> {
+    const { store, controls } = term;
+    const start = this.#startNow(decodeOrder(request.value).by);
+    const isStarted = await store.write({
+      history: { ...store.history, requested: start },
+      condition: compare(request.key).modRevision("==", request.modRevision),
+      ops: [op.delete(request.key)],
+    });
+    controls.onHandled(request);
+    // Slots are whole seconds, and this time must differ from each.
+    const startMs = start.startedAt.getTime();
+    if (isStarted)
+      await this.#execute(new Date(startMs % 1000 === 0 ? startMs + 1 : startMs), start, term, () => store.record);
+  }
+
+  #startNow(requestedBy: string | undefined): RunStart {
+    return { startedAt: this.#now(), by: `${hostname()} ${process.pid}`, requestedBy };
+  }
+
+  /** Calls the job after its start has been recorded, and records its end. */
+  async #execute(
+    slot: Date,
+    start: RunStart,
+    term: Term,
+    toRecord: (end: ScheduleRun, isTimedOut: boolean) => ScheduleRecord,
+  ): Promise<void> {
+    const { context, store } = term;
+    const { clock } = this.#client;
+    this.#publishNext(this.nextRunAt);
+    const startMs = clock.nowMs();
+    const { failure, timeout } = await this.#callBody(slot, context);
     // A job may react to its signal by returning, so a normal return does not show that it has finished.
-    let state: ScheduleRun["state"] = failure === undefined ? "done" : "failed";
+    let state: JobResult["state"] = failure === undefined ? "done" : "failed";
     if (context.signal.aborted) state = "interrupted";
-    if (isTimedOut) state = "failed";
-    const end: ScheduleRun = { ...run, state, finishedAt: this.#now() };
-    const ended: ScheduleRecord = { ...record, run: end, timedOut: isTimedOut || undefined };
-    await this.#write(ended, context.leadership);
+    if (timeout !== undefined) state = "failed";
+    const error = state === "failed" ? identifyError(timeout ?? failure?.error) : undefined;
+    const result = { ...start, state, durationMs: Math.round(clock.nowMs() - startMs), error };
+    const end: ScheduleRun = {
+      scheduledAt: slot,
+      state,
+      startedAt: start.startedAt,
+      finishedAt: this.#now(),
+      by: start.by,
+    };
+    await store.write({ record: toRecord(end, timeout !== undefined), history: withResult(store.history, result) });
+    // A run that timed out may have left work behind. Only a new leadership, with a new token, fences that work.
+    term.mustResign = timeout !== undefined;
+    publishResult(this.name, store.history);
     safeEmit(() => this.emit("run", end));
     if (failure !== undefined) this.#reportFailure(failure.error, slot);
-    return ended;
   }
 
   /**
@@ -428,25 +529,7 @@ export class Schedule
     }
     skipping.cancel();
     stopListening();
-    return { failure, isTimedOut: monitor.timeout !== undefined };
-  }
-
-  /**
-   * Stores the record, guarded by the leadership. The write also compares the record's revision: otherwise an attempt
-   * that arrives late would restore an earlier run, and the next leader would repeat the slots since then.
-   */
-  async #write(record: ScheduleRecord, leadership: Leadership): Promise<void> {
-    using deadline = new WaitDeadline(this.#client, this.name, { signal: leadership.signal });
-    const write = this.#client
-      .txn()
-      .then(op.put(this.name, encodeRecord(record)))
-      .else(op.keys(this.name));
-    for (let isWritten = false; !isWritten;) {
-      const txn = write.if(compare(this.name).modRevision("==", this.#revision));
-      const result = await retry(deadline, (signal) => leadership.commit(txn, { signal }));
-      isWritten = result.succeeded;
-      this.#revision = result.succeeded ? result.revision : (result.responses[0][0]?.modRevision ?? 0n);
-    }
+    return { failure, timeout: monitor.timeout };
   }
 
   #reportFailure(error: unknown, slot: Date | undefined): void {

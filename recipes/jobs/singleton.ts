@@ -1,7 +1,8 @@
 // A task that runs on one instance at a time. The elected instance runs it, and the next takes over when that instance
 // stops, crashes or is partitioned.
 
-import type { CallOptions, Client, Duration, QuorateError } from "../../sdk/index.ts";
+import { hostname } from "node:os";
+import { type CallOptions, type Client, type Duration, op, type QuorateError } from "../../sdk/index.ts";
 import { onAbort } from "../../sdk/internal/abort.ts";
 import { ContextEmitter } from "../../sdk/internal/async-context.ts";
 import { backoffMs, noJitter } from "../../sdk/internal/backoff.ts";
@@ -10,20 +11,31 @@ import type { Job } from "../../sdk/internal/guarded-work.ts";
 import { checkCallOptions, checkOptions, checkType } from "../../sdk/internal/options.ts";
 import { safeEmit } from "../../sdk/internal/safe-emit.ts";
 import { type Warn, warnFor } from "../../sdk/internal/warn.ts";
-import { createDeadlineSignal, toMs } from "../../sdk/internal.ts";
+import { createDeadlineSignal, type DeadlineSignal, toMs } from "../../sdk/internal.ts";
 import { Election, type Leadership } from "../election/election.ts";
 import { OwnershipLostError, reasonOf } from "../errors.ts";
 import { emitFailure } from "../internal/callbacks.ts";
 import { RunMonitor } from "../internal/run-monitor.ts";
-import { waitForCompletion } from "../internal/waiting.ts";
+import { cleanupTimeoutMs, waitForCompletion } from "../internal/waiting.ts";
 import type { RecipeOptions } from "../options.ts";
-import { describeHolder } from "../ownership/contenders.ts";
+import { describeHolder, lenientText } from "../ownership/contenders.ts";
 import { Session } from "../session/session.ts";
 import type { SessionInit } from "../session/session-source.ts";
+import { JobControls } from "./job-controls.ts";
+import {
+  controlsVersion,
+  decodeHistory,
+  emptyHistory,
+  historyKey,
+  identifyError,
+  type JobResult,
+  publishResult,
+  withResult,
+} from "./job-records.ts";
 
 /**
  * State of a {@link Singleton} on this instance.
- * - `waiting`: campaigning; another instance is running the task, or the cluster is unavailable.
+ * - `waiting`: campaigning; another instance is running the task, the cluster is unavailable, or the job is paused.
  * - `running`: the task is running here.
  * - `backoff`: the task ended here, and this instance waits before it campaigns again.
  * - `closed`: stopped. Final.
@@ -54,8 +66,8 @@ export interface SingletonOptions extends RecipeOptions {
  */
 export interface SingletonContext {
   /**
-   * Aborts when the task must stop: either leadership was lost and another instance may start, or `close()` was called.
-   * After `close()`, leadership is kept until the task returns.
+   * Aborts when the task must stop: leadership was lost and another instance may start, the job was paused, or `close()`
+   * was called. In the last two cases, leadership is kept until the task returns.
    */
   readonly signal: AbortSignal;
   /** Use {@link Leadership.commit} or {@link Leadership.token} for writes that only the running instance may make. */
@@ -159,10 +171,11 @@ export class Singleton
   async #run(): Promise<void> {
     const { signal } = this.#closing;
     let lostSession: unknown;
+    const details = { ...(this.#scheduler?.details ?? { singleton: true }), controls: controlsVersion };
     for (let failures = 0; !signal.aborted;) {
       try {
         this.#report("waiting");
-        const value = describeHolder(this.#client, this.#label, this.#scheduler?.details ?? { singleton: true });
+        const value = describeHolder(this.#client, this.#label, details);
         const leadership = await this.#election.campaignForRecipe(value, { signal });
         const wasAborted = await this.#lead(leadership);
         failures = 0;
@@ -205,18 +218,18 @@ export class Singleton
     const onLost = (): void => deadlineSignal.abort(leadership.lost!);
     const onClosing = (): void => deadlineSignal.abort(new Error(`job ${this.name} is closing`));
     const listeners = [onAbort(leadership.signal, onLost), onAbort(this.#closing.signal, onClosing)];
-    const run = async (): Promise<void> => {
+    const { signal } = deadlineSignal;
+    const call = async (): Promise<void> => {
       this.#report("running");
-      // A schedule monitors each of its runs instead.
-      using monitor = this.#scheduler === undefined ? this.#createMonitor() : undefined;
-      listeners.push(onAbort(deadlineSignal.signal, () => monitor?.onAborted()));
       try {
-        await this.#body({ signal: deadlineSignal.signal, leadership });
+        await this.#body({ signal, leadership });
       } catch (error) {
         // An error caused by the abort is not a task failure.
-        if (!isCausedByAbort(deadlineSignal.signal, error)) throw new BodyFailure(error);
+        if (!isCausedByAbort(signal, error)) throw new BodyFailure(error);
       }
     };
+    // A schedule pauses, monitors and records each of its runs instead.
+    const run = this.#scheduler === undefined ? () => this.#supervise(call, leadership, deadlineSignal) : call;
     try {
       const guard = leadership.guard({ label: `job ${this.name}`, interrupt: deadlineSignal.abort });
       await guard.enter(run).finally(guard.end);
@@ -225,6 +238,45 @@ export class Singleton
       for (const remove of listeners) remove();
       // An unconfirmed resignation is retried in the background, and the key expires with the session at the latest.
       await leadership.resign().catch(() => undefined);
+    }
+  }
+
+  /** Calls the task once the job is not paused, stops it at a pause, and records how it ended. */
+  async #supervise(
+    call: () => Promise<void>,
+    leadership: Leadership,
+    { signal, abort }: DeadlineSignal,
+  ): Promise<void> {
+    const { clock } = this.#client;
+    using controls = new JobControls(this.#client, this.name, this.#warn);
+    if (!(await controls.untilResumed(signal))) return;
+    controls.onPaused(() => abort(new Error(`job ${this.name} is paused`)));
+    using monitor = this.#createMonitor();
+    const stopListening = onAbort(signal, () => monitor.onAborted());
+    const [startedAt, startMs] = [new Date(clock.wallMs()), clock.nowMs()];
+    const [outcome] = await Promise.allSettled([call()]);
+    stopListening();
+    const error = outcome.status === "rejected" ? identifyError((outcome.reason as BodyFailure).cause) : undefined;
+    if (error !== undefined || !signal.aborted) {
+      const start = { startedAt, by: `${hostname()} ${process.pid}`, requestedBy: undefined };
+      const durationMs = Math.round(clock.nowMs() - startMs);
+      await this.#record({ ...start, state: error === undefined ? "done" : "failed", durationMs, error }, leadership);
+    }
+    if (outcome.status === "rejected") throw outcome.reason;
+  }
+
+  /** Makes one attempt, because the restart must not wait for it. */
+  async #record(result: JobResult, leadership: Leadership): Promise<void> {
+    const key = historyKey(this.name);
+    const call = { timeout: cleanupTimeoutMs, signal: leadership.signal };
+    try {
+      const stored = decodeHistory((await this.#client.kv.get(key, { ...call, codec: lenientText }))?.value);
+      const history = withResult(stored?.kind === "singleton" ? stored : emptyHistory("singleton"), result);
+      publishResult(this.name, history);
+      await leadership.commit(this.#client.txn().then(op.put(key, JSON.stringify(history))), call);
+    } catch (error) {
+      if (leadership.lost === undefined && !this.#client.isClosing)
+        this.#warn(`failed to record the result of job ${this.name}: ${reasonOf(error)}`, error);
     }
   }
 

@@ -138,7 +138,7 @@ export class SlotCursor {
     } else return;
     this.#unreported = undefined;
     this.#warnedMs = this.#clock.nowMs();
-    const message = `${text}: an earlier run took too long, or no instance was available`;
+    const message = `${text}: an earlier run took too long, no instance was available, or the job is paused`;
     this.#warn(message, new QuorateError("RUN_OVERDUE", message));
   }
 }

@@ -7,7 +7,8 @@ import { slowRunMs } from "../internal/run-monitor.ts";
 import { acquire, type Claim, tryAcquire } from "../ownership/acquire.ts";
 import { checkedName } from "../ownership/contenders.ts";
 import { Ownership } from "../ownership/ownership.ts";
-import { handOver, runOwning } from "../ownership/run-owning.ts";
+import { handOver } from "../ownership/run-owning.ts";
+import { type RunOptions, runWithin, splitRunOptions } from "../ownership/run-timeout.ts";
 
 /**
  * A held lock or semaphore permit. Pass `token` with writes to external resources and `signal` to long-running work.
@@ -100,12 +101,14 @@ export abstract class Lockable {
    *
    * @throws {OwnershipLostError} The lock was lost before `body` finished. If `body` also threw, its error becomes the
    *   warning `QuorateLockWarning`.
+   * @throws {TimeoutError} `body` exceeded `runTimeout`. The outcome is `unknown`.
    * @throws Otherwise the error of {@link acquire} or of `body`.
    */
-  async runExclusive<T>(body: (lock: HeldLock) => Promise<T> | T, options: CallOptions = {}): Promise<T> {
+  async runExclusive<T>(body: (lock: HeldLock) => Promise<T> | T, options: RunOptions = {}): Promise<T> {
     checkType(body, "function", "callback");
-    const lock = await this.acquireForRecipe(options);
-    return await runOwning([lock], () => body(lock));
+    const [runTimeoutMs, call] = splitRunOptions(options);
+    const lock = await this.acquireForRecipe(call);
+    return await runWithin([lock], runTimeoutMs, () => body(lock));
   }
 }
 

@@ -8,7 +8,8 @@ import { isUnconfirmed, unconfirmedError } from "../errors.ts";
 import { checkClient } from "../internal/check-client.ts";
 import { anySignal, defaultTimeoutMs, hasZeroTimeout, WaitDeadline } from "../internal/waiting.ts";
 import { commitGuarded } from "../ownership/guarded-commit.ts";
-import { handOver, releaseAfter, runOwning } from "../ownership/run-owning.ts";
+import { handOver, releaseAfter } from "../ownership/run-owning.ts";
+import { type RunOptions, runWithin, splitRunOptions } from "../ownership/run-timeout.ts";
 import type { HeldLock, Lockable } from "./lockable.ts";
 
 /** Each lock is one condition of a guarded transaction, and `--max-txn-ops` defaults to 128. */
@@ -138,11 +139,12 @@ async function acquireInOrder(locks: readonly Lockable[], options: CallOptions):
 export async function runWithLocks<T>(
   locks: readonly Lockable[],
   body: (locks: HeldLocks) => Promise<T> | T,
-  options: CallOptions = {},
+  options: RunOptions = {},
 ): Promise<T> {
   checkType(body, "function", "callback");
-  const held = await acquireInOrder(locks, options);
-  return runOwning(held.locks, () => body(held));
+  const [runTimeoutMs, call] = splitRunOptions(options);
+  const held = await acquireInOrder(locks, call);
+  return runWithin(held.locks, runTimeoutMs, () => body(held));
 }
 
 /** Returns the timeout of the whole call, and that of each lock. */

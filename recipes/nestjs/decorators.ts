@@ -3,11 +3,11 @@
 import { AsyncLocalStorage } from "node:async_hooks";
 import { Inject } from "@nestjs/common";
 import {
-  type CallOptions,
   type HeldLock,
   InvalidArgumentError,
   Mutex,
   QuorateService,
+  type RunOptions,
   type ScheduleContext,
   type ScheduleOptions,
 } from "../everything.ts";
@@ -96,10 +96,11 @@ const heldLocks = new AsyncLocalStorage<HeldLock>();
  *
  * @param name The lock's name, or a function that derives it from the method's arguments.
  * @param options.timeout How long to wait for the lock. Default: indefinitely.
+ * @param options.runTimeout Time limit of the method, after which the signal of {@link currentLock} aborts. Default: none.
  */
 export function WithLock<Args extends unknown[]>(
   name: string | ((...args: Args) => string),
-  options: Pick<CallOptions, "timeout"> = {},
+  options: Pick<RunOptions, "timeout" | "runTimeout"> = {},
 ): LockDecorator<Args> {
   return (prototype: object, key: string | symbol, descriptor: { value?: AsyncMethod }) => {
     const method = instanceMethod("@WithLock", prototype, key, descriptor);

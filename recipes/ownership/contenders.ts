@@ -12,6 +12,9 @@ import type { KeyWithLease } from "./waiter-spec.ts";
 
 export const queuePrefix = (name: string): string => `${name}/`;
 
+/** The prefix of the records of a schedule or singleton. */
+export const jobPrefix = (name: string): string => `${name}//job/`;
+
 export const contenderKey = (name: string, leaseId: bigint): string => queuePrefix(name) + formatLeaseId(leaseId);
 
 /**

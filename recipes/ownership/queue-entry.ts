@@ -26,6 +26,7 @@ import { isUnconfirmed, reasonOf, unconfirmedError } from "../errors.ts";
 import { keepTrying } from "../internal/background.ts";
 import { anySignal, awaitWatch, isRetryable, type WaitDeadline } from "../internal/waiting.ts";
 import type { Session } from "../session/session.ts";
+import { jobPrefix } from "./contenders.ts";
 import { deleteIfUnchanged } from "./orphan-key-cleaner.ts";
 import { type LocalLock, tryAcquireLocalLock } from "./session-keys.ts";
 import { retryInSession } from "./session-retry.ts";
@@ -496,7 +497,8 @@ function warnOfData(client: WarningSource, place: WaiterSpec, queue: WaitQueue, 
   const { isWaiter } = queue;
   // Other clients do not read the ranges of other kinds, so data there matters only if it costs further pages.
   const isOwnQueue = queue === place.queue;
-  const data = keys.find((info) => info.leaseId === 0n && (isOwnQueue || isWaiter(info) || keys.length > minLookBack));
+  const isData = (info: KeyWithLease): boolean => info.leaseId === 0n && !info.key.startsWith(jobPrefix(name));
+  const data = keys.find((info) => isData(info) && (isOwnQueue || isWaiter(info) || keys.length > minLookBack));
   if (data === undefined || warned.has(name) || warned.size >= maxWarned) return;
   warned.add(name);
   if (isWaiter(data)) {

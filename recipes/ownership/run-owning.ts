@@ -66,7 +66,7 @@ function warnOf({ session }: Ownership, subject: string, cause: unknown): void {
 /**
  * Returns whether an error is only a consequence of the loss: the signal's abort reason, or a call that it canceled.
  */
-function isEcho(error: unknown, lost: Error): boolean {
+export function isEcho(error: unknown, lost: Error): boolean {
   for (let current = error; current instanceof Error; current = current.cause) {
     if (current === lost || current.name === "AbortError") return true;
   }

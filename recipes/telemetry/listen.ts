@@ -5,10 +5,12 @@ import type { CallDiagnostics, ConnectionDiagnostics, LeaseDiagnostics, WatchDia
 import type {
   ConfigDiagnostics,
   JobDiagnostics,
+  JobRunDiagnostics,
   OwnershipDiagnostics,
   RegistrationDiagnostics,
   RequestDiagnostics,
   ResolutionDiagnostics,
+  ScheduleDiagnostics,
 } from "../diagnostics.ts";
 
 export interface Listeners {
@@ -22,6 +24,8 @@ export interface Listeners {
   readonly request?: (message: RequestDiagnostics) => void;
   readonly config?: (message: ConfigDiagnostics) => void;
   readonly job?: (message: JobDiagnostics) => void;
+  readonly "job-run"?: (message: JobRunDiagnostics) => void;
+  readonly schedule?: (message: ScheduleDiagnostics) => void;
 }
 
 /** Subscribes each listener to its channel. Returns a function that unsubscribes them. */

@@ -36,7 +36,7 @@ export interface PrometheusModule {
   /** The module's export `Gauge`. */
   readonly Gauge: new (
     configuration: MetricConfiguration,
-  ) => { set(labels: Labels, value: number): void };
+  ) => { set(labels: Labels, value: number): void; remove(labels: Labels): void };
   /** The module's export `Histogram`. */
   readonly Histogram: new (
     configuration: MetricConfiguration,
@@ -126,6 +126,12 @@ function createInstruments(prometheus: PrometheusModule, options: NonNullable<Pa
       metric.set(labels, value);
     };
   };
+  /** Creates a gauge of Unix times, whose series is removed when it has none. */
+  const timestamp = (name: string, help: string, ...labelNames: readonly string[]) => {
+    const metric = new prometheus.Gauge(describe(name, help, labelNames));
+    return (labels: Labels, time: Date | undefined): void =>
+      time === undefined ? metric.remove(labels) : metric.set(labels, time.getTime() / 1000);
+  };
   const grouped = groupOf === undefined ? [] : ["name"];
   let hasWarned = false;
   const onError = (error: unknown): void => {
@@ -138,7 +144,7 @@ function createInstruments(prometheus: PrometheusModule, options: NonNullable<Pa
   const removeAll = (): void => {
     for (const name of names) registry.removeSingleMetric(name);
   };
-  return { counter, histogram, level, grouped, groupLabel, removeAll };
+  return { counter, histogram, level, timestamp, grouped, groupLabel, removeAll };
 }
 
 function clientListeners({ counter, histogram, level }: Instruments): Listeners {
@@ -292,7 +298,7 @@ function recipeListeners({ counter, histogram, level, grouped, groupLabel }: Ins
   };
 }
 
-function jobListeners({ counter, grouped, groupLabel }: Instruments): Listeners {
+function jobListeners({ counter, timestamp, grouped, groupLabel }: Instruments): Listeners {
   const onJob = counter(
     "job_events_total",
     "Total number of slow, timed-out and stuck runs of jobs and queue handlers, of skipped slots, and of checks that found an old queue item",
@@ -300,5 +306,32 @@ function jobListeners({ counter, grouped, groupLabel }: Instruments): Listeners 
     "event",
     ...grouped,
   );
-  return { job: ({ kind, event, name, count }) => onJob({ kind, event, ...groupLabel(name) }, count) };
+  const onRun = counter(
+    "job_runs_total",
+    "Total number of runs of schedules and singletons, by result",
+    "kind",
+    "result",
+    ...grouped,
+  );
+  const onRepeated = counter(
+    "job_repeated_failures_total",
+    "Total number of failed runs that followed a failed run of the same job",
+    "kind",
+    ...grouped,
+  );
+  // Only the name tells one schedule that nothing runs from the others of its process.
+  const setNextRun = timestamp(
+    "schedule_next_run_timestamp_seconds",
+    "Time of the next slot of each schedule that this process leads",
+    "schedule",
+  );
+  return {
+    job: ({ kind, event, name, count }) => onJob({ kind, event, ...groupLabel(name) }, count),
+    "job-run": ({ kind, name, state, failures }) => {
+      const labels = { kind, ...groupLabel(name) };
+      onRun({ ...labels, result: state });
+      onRepeated(labels, state === "failed" && failures > 1 ? 1 : 0);
+    },
+    schedule: ({ name, nextRunAt }) => setNextRun({ schedule: name }, nextRunAt),
+  };
 }

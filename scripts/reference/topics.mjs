@@ -13,7 +13,7 @@ const topics = {
   client: /^(sdk\/|recipes\/options\.ts)/,
   "locks-and-elections": /^recipes\/(lock|election|ownership)\//,
   coordination: /^recipes\/(barrier|values)\//,
-  jobs: /^recipes\/jobs\//,
+  jobs: /^recipes\/(jobs\/|inspect\/jobs\.ts)/,
   shards: /^recipes\/shards\//,
   "queues-and-topics": /^recipes\/(queue|topic)\//,
   "connect-service": /^recipes\/service\//,

@@ -230,6 +230,12 @@ export const messagesZh = {
   "schedule.slow":
     "定时任务 {name} 的一次运行已在 {who} 上持续 {runningSeconds}。如果它已挂起，请重启该进程并设置 runTimeout。",
   "schedule.late": "定时任务 {name} 的下一次运行应在 {lateSeconds}前开始，但尚未开始。请检查其 leader 的日志和时钟。",
+  "schedule.unattended":
+    "没有实例在运行定时任务 {name}，其下一次运行应在 {lateSeconds}前开始。请启动一个实例；如果该任务已停用，请用 'quorate job delete' 删除它。",
+  "job.failed": "任务 {name} 的上一次运行在 {who} 上失败，错误为 {error}。",
+  "job.failing": "任务 {name} 最近 {count} 次运行均失败，最后一次在 {who} 上，错误为 {error}。错误消息见该进程的日志。",
+  "job.paused": "任务 {name} 已被 {who} 暂停。",
+  "job.pauseIgnored": "任务 {name} 已暂停，但 {who} 的 SDK 会忽略暂停。请升级或停止该进程。",
   "schedule.timedOut": "定时任务 {name} 上一次结束的运行超过了 runTimeout。",
   "user.exhausted":
     "用户 {user} 已用尽其在 {members} 上的 {resources} 份额，无法再获得更多。此命令会显示它占用的资源。请停止它的客户端，用 'quorate app delete' 或 'quorate user delete' 删除它，或调大 --memory-budget-bytes。",

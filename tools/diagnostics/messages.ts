@@ -259,6 +259,13 @@ export const texts = {
     "A run of schedule {name} has been in progress on {who} for {runningSeconds}. If it hangs, restart that process, set runTimeout, and make the run stop when its signal aborts.",
   "schedule.late":
     "The next slot of schedule {name} was due {lateSeconds} ago and has not started. Check the log and the clock of its leader.",
+  "schedule.unattended":
+    "No instance runs schedule {name}, whose next slot was due {lateSeconds} ago. Start one, or delete a retired schedule with 'quorate job delete'.",
+  "job.failed": "The last run of job {name} failed on {who} with {error}.",
+  "job.failing":
+    "The last {count} runs of job {name} have failed, the latest on {who} with {error}. The log of that process has the message.",
+  "job.paused": "Job {name} was paused by {who}.",
+  "job.pauseIgnored": "Job {name} is paused, but the SDK of {who} ignores that. Upgrade or stop that process.",
   "schedule.timedOut": "The last finished run of schedule {name} exceeded its runTimeout.",
   "user.exhausted":
     "The user {user} has exhausted its share of {resources} on {members}, so it is denied more. This command shows what it holds. Stop its clients, delete it with 'quorate app delete' or 'quorate user delete', or raise --memory-budget-bytes.",

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Election, Mutex, openSession, ReadWriteLock, Semaphore, type Session } from "../../../recipes/index.ts";
 import { findLocks, findLocksBelow } from "../../../recipes/inspect/lock-scan.ts";
-import { findSchedules } from "../../../recipes/inspect/schedules.ts";
+import { findRecordedJobs } from "../../../recipes/inspect/jobs.ts";
 import { type Client, connect } from "../../../sdk/index.ts";
 import { createRandom } from "../../../server/lib/random.ts";
 import { systemClock } from "../../../server/lib/system/system-clock.ts";
@@ -182,9 +182,10 @@ testEachStore("the search for schedules does not read the values of other locks"
   await client.kv.put("/locks/report", large, { leaseId: (await client.lease.grant({ ttl: "5m" })).id });
   await client.kv.put("nightly", JSON.stringify({ pattern: "0 0 * * * UTC", since: new Date() }));
   await contend(client, "nightly");
-  const { schedules } = await findSchedules(client, new AbortController().signal);
+  await client.kv.put("nightly//job/history", JSON.stringify({ kind: "schedule", results: [] }));
+  const { jobs } = await findRecordedJobs(client, [], new AbortController().signal);
   assert.deepEqual(
-    schedules.map(({ name }) => name),
+    jobs.map(({ info }) => info.name),
     ["nightly"],
   );
 });

@@ -120,7 +120,15 @@ export const recipeProbes = [
   ...["succeeded", "expired", "canceled", "failed", "outlasted a term"].map((outcome) => `waiting read ${outcome}`),
   ...["canary rejected", "canary widened", "canary joined"],
   ...["item redelivered", "item canceled", "duplicate ID skipped", "addition unconfirmed"],
-  ...["message redelivered", "once completed", "singleton moved", "slot run", "barrier passed"],
+  ...[
+    "message redelivered",
+    "once completed",
+    "singleton moved",
+    "slot run",
+    "request run",
+    "job paused",
+    "barrier passed",
+  ],
   ...["shard moved", "last checkpoint of a shard", "request waited for its task", "member stood aside"],
   ...[
     "write applied unconfirmed",

@@ -14,6 +14,8 @@ export const exitStatus = {
   conflict: 7,
   rolledBack: 8,
   unfinished: 9,
+  /** `EX_TEMPFAIL` of sysexits.h, so that a script can tell it from the failures of a command under the lock. */
+  lockHeld: 75,
   badArguments: 128,
 } as const;
 

@@ -19,6 +19,7 @@ export const commandSections: { readonly [title: string]: CommandTable<Command> 
   "Coordination, services and configuration": new Map([
     ["lock", () => import("../commands/lock.ts")],
     ["elect", () => import("../commands/elect.ts")],
+    ["job", () => import("../commands/job.ts")],
     ["queue", () => import("../commands/queue.ts")],
     ["topic", () => import("../commands/topic.ts")],
     ["service", () => import("../commands/service.ts")],

@@ -17,7 +17,7 @@ const results: readonly (readonly [RegExp, PrintableKind | "report"])[] = [
   [/^alarm disarm$/, "alarm"],
   [/^downgrade /, "downgrade"],
   [/^(user|role) (?!get|list)/, "done"],
-  [/^(app|cert|config|context|queue|topic|rate-limit|undo|install|uninstall)\b/, "report"],
+  [/^(app|cert|config|context|job|queue|topic|rate-limit|undo|install|uninstall)\b/, "report"],
   [/^(member resize|quota (?!export)|token (?!generate))/, "report"],
 ];
 

@@ -3,7 +3,7 @@
 
 /** Commands that act inside the namespace. Their clients apply it to every call. */
 const namespaced =
-  /^(get|put|del|txn|watch|lease|export|import|undo|lock|elect|queue|topic|make-mirror|check|top|history|explain|service|config|console|registry|app)\b/;
+  /^(get|put|del|txn|watch|lease|export|import|undo|lock|elect|job|queue|topic|make-mirror|check|top|history|explain|service|config|console|registry|app)\b/;
 /** Commands that act on the keys of all namespaces, or take absolute keys. They fail if a namespace is set. */
 const absolute = /^(compaction|snapshot save|lease list|quota|role (grant|revoke)-permission)\b/;
 /** Commands that use neither a context nor a namespace, because they work on local files. */

@@ -3,6 +3,8 @@
 import { RangeRequest } from "../../../proto/gen/etcdserverpb/rpc.ts";
 import { type HeldLock, Mutex, openSession } from "../../../recipes/internal.ts";
 import { rpcMethods } from "../../../sdk/internal.ts";
+import { shellQuotePositional } from "../../../server/lib/shell-quote.ts";
+import { ignoreCodes } from "../../diagnostics/client-errors.ts";
 import type { Command } from "../client/command.ts";
 import { badArguments, CommandError, exitStatus, SilentExit } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";
@@ -22,6 +24,11 @@ export const commands: readonly Command[] = [
       "held until all processes of the command have exited. If it is lost, they get SIGTERM, and SIGKILL after a fifth of --ttl.",
     flags: [
       flag.integer("ttl", "Session TTL in seconds; the lock is released if keepalives stop for this long", "10"),
+      flag.duration(
+        "wait-timeout",
+        "Maximum time to wait for the holder, after which the exit status is 75; 0 does not wait (default: no limit)",
+        "",
+      ),
       stopTimeoutFlag,
       passEnvFlag,
     ],
@@ -36,12 +43,12 @@ async function run(context: CommandContext): Promise<void> {
     rejectProgramFlags(context, "a command");
     context.checkPrintable("get");
   }
+  if (context.flags.isSet("wait-timeout") && context.flags.durationMs("wait-timeout") < 0)
+    throw badArguments("invalid --wait-timeout: expected 0 or a positive duration");
   using stop = onStop();
   const client = await context.client();
   await using session = await openSession(client, { ttl: `${Number(context.flags.integer("ttl"))}s` });
-  // Like etcdctl, the command waits without a warning.
-  const waitOptions = { signal: stop.signal, timeout: Number.POSITIVE_INFINITY };
-  const lock = await new Mutex(client, name, { session }).acquire(waitOptions).catch(stop.rethrow);
+  const lock = await acquire(context, new Mutex(client, name, { session }), stop.signal).catch(stop.rethrow);
   const status =
     command.length === 0
       ? await hold(context, lock, stop.signal)
@@ -49,6 +56,21 @@ async function run(context: CommandContext): Promise<void> {
   await lock.release();
   if (lock.state === "lost") throw new CommandError(lock.lost!.message);
   if (status !== 0) throw new SilentExit(status);
+}
+
+async function acquire({ flags, callOptions }: CommandContext, mutex: Mutex, signal: AbortSignal): Promise<HeldLock> {
+  // Like etcdctl, the command waits without a warning.
+  if (!flags.isSet("wait-timeout")) return mutex.acquire({ signal, timeout: Number.POSITIVE_INFINITY });
+  const timeout = flags.durationMs("wait-timeout");
+  if (timeout > 0) {
+    const lock = await mutex.acquire({ signal, timeout }).catch(ignoreCodes("TIMEOUT"));
+    if (lock !== undefined) return lock;
+  }
+  // An outage also ends the wait, but only a response shows that the lock is held.
+  const lock = await mutex.tryAcquire({ ...callOptions, signal });
+  if (lock !== undefined) return lock;
+  const remedy = `run quorate explain lock ${shellQuotePositional(mutex.name)} to see its holder`;
+  throw new CommandError(`failed to acquire lock ${mutex.name}: it is held; ${remedy}`, exitStatus.lockHeld);
 }
 
 async function hold(context: CommandContext, lock: HeldLock, stop: AbortSignal): Promise<number> {

@@ -22,7 +22,7 @@ function guess(scope: RegistryScope, key: string, leaseId: bigint, value: string
   const record = parseFields(value);
   const byValue = instanceOf(scope, key, record);
   const found = classifyKey(key, leaseId);
-  if (found === undefined) return byValue ?? { use: "key", name: key };
+  if (found === undefined || found.kind === "job") return byValue ?? { use: "key", name: key };
   const { kind, name } = found;
   const owner = holderOf(record);
   const use = kind === "lock" ? useOfValue(value) : "lock";

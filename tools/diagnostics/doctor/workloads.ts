@@ -1,13 +1,13 @@
-// Checks that the applications' queues, schedules and shards make progress, and that their services accept their configuration.
+// Checks that the applications' queues, jobs and shards make progress, and that their services accept their configuration.
 // Unlike the other checks, these read keys.
 
-import { findSchedules, maxScannedNames, NameScan, reasonOf } from "../../../recipes/internal.ts";
+import { findRecordedJobs, maxScannedNames, NameScan, reasonOf } from "../../../recipes/internal.ts";
 import type { Client } from "../../../sdk/index.ts";
 import type { ReportOptions } from "../cluster-report.ts";
 import { checkServiceConfigs } from "../config-reports.ts";
 import { type Finding, finding } from "../finding.ts";
+import { checkJob } from "./jobs.ts";
 import { checkQueueProgress } from "./queues.ts";
-import { checkSchedule } from "./schedules.ts";
 import { checkShards } from "./shards.ts";
 
 /** The time for all reads, as a multiple of the timeout of one request. */
@@ -28,9 +28,11 @@ export async function checkWorkloads(client: Client, options: ReportOptions): Pr
     }
     isTruncated ||= scan.isTruncated || scan.names.size > maxScannedNames;
   };
-  const schedules = async (): Promise<void> => {
-    const found = await findSchedules(client, signal);
-    findings.push(...found.schedules.flatMap((schedule) => checkSchedule(schedule, client.clock.wallMs())));
+  const jobs = async (): Promise<void> => {
+    // `queues` reports a failure of the scan, without which only the jobs that have an instance are found.
+    await Promise.allSettled([scanned]);
+    const found = await findRecordedJobs(client, scan.jobNames, signal);
+    findings.push(...found.jobs.flatMap((job) => checkJob(job, client.clock.wallMs())));
     isTruncated ||= found.isTruncated;
     if (found.denial !== undefined) throw found.denial;
   };
@@ -46,7 +48,7 @@ export async function checkWorkloads(client: Client, options: ReportOptions): Pr
     await Promise.allSettled([scanned]);
     findings.push(...(await checkServiceConfigs(client, { otherKeys: scan.configReports }, { signal })));
   };
-  const failure = (await Promise.allSettled([queues(), schedules(), shards(), configs()])).find(
+  const failure = (await Promise.allSettled([queues(), jobs(), shards(), configs()])).find(
     (outcome) => outcome.status === "rejected",
   );
   options.signal?.throwIfAborted();

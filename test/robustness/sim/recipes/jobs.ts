@@ -1,14 +1,79 @@
 // Run-once tasks, singletons, schedules and barriers.
 import assert from "node:assert/strict";
-import { Barrier, DoubleBarrier, runOnce, startSchedule, startSingleton } from "../../../../recipes/index.ts";
+import {
+  Barrier,
+  DoubleBarrier,
+  pauseJob,
+  resumeJob,
+  runJob,
+  runOnce,
+  startSchedule,
+  startSingleton,
+} from "../../../../recipes/index.ts";
+import { decodeHistory, historyKey, pauseKey, requestKey } from "../../../../recipes/jobs/job-records.ts";
+import { decodeRecord } from "../../../../recipes/jobs/schedule-record.ts";
 import { op, QuorateError } from "../../../../sdk/index.ts";
 import { type App, changesOf, isOutage, valuesOf, type Workload } from "./app.ts";
 import { Outcomes } from "./delivery.ts";
+
+/** Slots are whole seconds, and requested runs never are. */
+const isRequested = (timeMs: number): boolean => timeMs % 1000 !== 0;
+
+/** A job may have no instance at the moment, and then perhaps no record either. */
+function ignoreRefusal(error: unknown): void {
+  if (!(error instanceof QuorateError && ["NOT_FOUND", "FAILED_PRECONDITION"].includes(error.code))) throw error;
+}
+
+/** Gives a random order. Most pauses are short, so that the jobs keep running. */
+async function steer(app: App, by: string): Promise<void> {
+  const name = app.random.below(4) === 0 ? "singleton" : "schedule";
+  const isPause = app.random.below(3) === 0;
+  try {
+    if (isPause) await pauseJob(app.client, name, { by });
+    await runJob(app.client, "schedule", { by });
+    if (isPause) await app.sleep(1500);
+    await resumeJob(app.client, name);
+  } catch (error) {
+    ignoreRefusal(error);
+  }
+}
+
+/** No slot starts during a pause, and no request starts twice. */
+function verifyControls(cluster: Parameters<Workload>[0], requestedRuns: number): void {
+  let isPaused = false;
+  let lastSlotMs = 0;
+  let requests = 0;
+  const starts = new Map<string | undefined, number>();
+  for (const { kind, keyValue, revision } of changesOf(cluster, "schedule")) {
+    const text = kind === "delete" ? undefined : Buffer.from(keyValue.value).toString();
+    if (keyValue.key === pauseKey("schedule")) isPaused = kind !== "delete";
+    if (isPaused) cluster.world.note("job paused");
+    if (keyValue.key === requestKey("schedule") && kind !== "delete") requests += 1;
+    const slotMs = keyValue.key === "schedule" ? decodeRecord(text).run?.scheduledAt.getTime() : undefined;
+    assert(
+      !isPaused || slotMs === undefined || slotMs === lastSlotMs,
+      `a slot started during a pause, at revision ${revision}`,
+    );
+    lastSlotMs = slotMs ?? lastSlotMs;
+    const start = keyValue.key === historyKey("schedule") ? decodeHistory(text)?.requested : undefined;
+    if (start === undefined) continue;
+    const startMs = start.startedAt.getTime();
+    assert.equal(
+      starts.get(start.requestedBy) ?? startMs,
+      startMs,
+      `the request of ${start.requestedBy} started twice`,
+    );
+    starts.set(start.requestedBy, startMs);
+  }
+  assert(requestedRuns <= starts.size && starts.size <= requests, `${requests} requests caused ${requestedRuns} runs`);
+}
 
 export const jobs: Workload = (cluster) => {
   const { note, scheduler } = cluster.world;
   const tasks = new Outcomes();
   const slots = new Set<number>();
+  /** The leaderships that have a run in progress. */
+  const busy = new Set<bigint>();
   const put = (app: App, key: string, value: string) => app.client.txn().then(op.put(`data/${key}`, value));
 
   function startJobs(app: App): void {
@@ -33,7 +98,10 @@ export const jobs: Workload = (cluster) => {
       async ({ scheduledAt: slot, leadership }) => {
         if (slots.has(slot.getTime())) cluster.fail(`slot ${slot.toISOString()} was started twice`);
         slots.add(slot.getTime());
-        await app.dwell();
+        if (busy.has(leadership.token)) cluster.fail(`the run for ${slot.toISOString()} began beside another`);
+        busy.add(leadership.token);
+        await app.dwell().finally(() => busy.delete(leadership.token));
+        if (isRequested(slot.getTime())) return note("request run");
         await leadership.commit(put(app, "schedule", `${leadership.token} ${slot.getTime()}`));
         note("slot run");
       },
@@ -47,7 +115,8 @@ export const jobs: Workload = (cluster) => {
   return {
     run(app) {
       startJobs(app);
-      return app.repeat(1500, async () => {
+      const steering = app.repeat(2500, () => steer(app, `${app.host} ${scheduler.nowMs}`));
+      const running = app.repeat(1500, async () => {
         const name = `once/${Math.floor(scheduler.nowMs / 2000)}`;
         await runOnce(
           app.client,
@@ -58,16 +127,20 @@ export const jobs: Workload = (cluster) => {
         tasks.told.set(name, "applied");
         note("once completed");
       });
+      return Promise.all([steering, running]);
     },
     async verify(app) {
       const { revision } = cluster.world.truth;
-      await app.eventually(() => {
+      await app.eventually(async () => {
+        // A delayed request can still pause a job.
+        for (const name of ["singleton", "schedule"]) await resumeJob(app.client, name).catch(ignoreRefusal);
         for (const key of ["data/singleton", "data/schedule"])
           assert(
             changesOf(cluster, key).some((change) => change.revision > revision),
             `${key} is no longer written`,
           );
       });
+      verifyControls(cluster, [...slots].filter(isRequested).length);
       tasks.verify(valuesOf(cluster, "data/once"));
       // A leader's own delayed write may land after its later ones, but not after those of its successor.
       const runs = valuesOf(cluster, "data/schedule").map((run) => run.split(" ").map(Number) as [number, number]);

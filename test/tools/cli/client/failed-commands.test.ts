@@ -29,6 +29,7 @@ interface Sample {
 
 const published = ["config publish c$N value.json --create"];
 const instance = ["service add-persistent s$N --address=10.0.0.1:80 --id=i"];
+const job = ['put j$N//job/history {"kind":"schedule","results":[]}'];
 const learner = ["member add m$N --learner --peer-urls=https://127.0.0.1:$N"];
 const role = ["role add r$N"];
 const user = [...role, "user add u$N:secret"];
@@ -46,6 +47,10 @@ const samples: { readonly [command: string]: Sample | readonly Sample[] } = {
   undo: { args: "--prefix=u$N --to=$BEFORE --from=$AFTER --yes", prepare: ["put u$N v"] },
   lock: [{ args: "l$N" }, { args: "l$N -- true" }],
   elect: { args: "e$N me" },
+  "job run": { args: "j$N", prepare: job, mayNotChange: true },
+  "job pause": { args: "j$N", prepare: job },
+  "job resume": { args: "j$N", prepare: [...job, "job pause j$N"] },
+  "job delete": { args: "j$N", prepare: job },
   "queue retry": { args: "q", mayNotChange: true },
   "topic skip": {
     args: "t$N r",

@@ -2,9 +2,9 @@
 import assert from "node:assert/strict";
 import { once as nextEvent } from "node:events";
 import { test } from "node:test";
-import { Mutex, type ScheduleContext, startSchedule } from "../../../recipes/index.ts";
-import { findSchedules } from "../../../recipes/internal.ts";
-import { checkSchedule } from "../../../tools/diagnostics/doctor/schedules.ts";
+import { Mutex, pauseJob, type ScheduleContext, startSchedule } from "../../../recipes/index.ts";
+import { findRecordedJobs } from "../../../recipes/internal.ts";
+import { checkJob } from "../../../tools/diagnostics/doctor/jobs.ts";
 import { runDoctor } from "../../../tools/diagnostics/index.ts";
 import { eachTarget } from "../../recipes/support.ts";
 import { waitFor } from "../../support/wait.ts";
@@ -35,13 +35,18 @@ eachTarget((world) => {
       (await runDoctor(client, { timeoutMs: 30_000 })).some(({ code }) => code === "schedule.timedOut"),
     );
     await limited.close();
+    const { signal } = new AbortController();
     const findingsAfter = async (minutes: number) =>
-      (await findSchedules(client, new AbortController().signal)).schedules
-        .flatMap((schedule) => checkSchedule(schedule, Date.now() + minutes * 60_000))
+      (await findRecordedJobs(client, [`${prefix}limited`], signal)).jobs
+        .flatMap((job) => checkJob(job, Date.now() + minutes * 60_000))
         .map(({ code, values }) => `${code} ${String(values["name"]).slice(prefix.length)}`)
         .sort();
-    assert.deepEqual(await findingsAfter(0), []);
-    assert.deepEqual(await findingsAfter(6), ["schedule.slow hung"]);
-    assert.deepEqual(await findingsAfter(25 * 60), ["schedule.blocked hung", "schedule.late healthy"]);
+    const timedOut = "schedule.timedOut limited";
+    assert.deepEqual(await findingsAfter(0), [timedOut]);
+    assert.deepEqual(await findingsAfter(6), ["schedule.slow hung", timedOut]);
+    const late = ["schedule.blocked hung", "schedule.late healthy", timedOut, "schedule.unattended limited"];
+    assert.deepEqual(await findingsAfter(25 * 60), late);
+    await pauseJob(client, `${prefix}limited`);
+    assert.deepEqual(await findingsAfter(25 * 60), ["job.paused limited", ...late.slice(0, -1)]);
   });
 });

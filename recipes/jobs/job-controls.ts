@@ -1,0 +1,82 @@
+// Follows the pause and the request of a job while this instance leads it.
+
+import type { Client, KeyValue, WatchBatch } from "../../sdk/index.ts";
+import { onAbort } from "../../sdk/internal/abort.ts";
+import type { Warn } from "../../sdk/internal/warn.ts";
+import { RangeMirror } from "../../sdk/internal.ts";
+import { ListWatch } from "../internal/list-watch.ts";
+import { anySignal } from "../internal/waiting.ts";
+import { lenientText } from "../ownership/contenders.ts";
+import { controlPrefix, pauseKey, requestKey } from "./job-records.ts";
+
+export class JobControls implements Disposable {
+  readonly #name: string;
+  readonly #keys = new RangeMirror((kv: KeyValue) => kv);
+  readonly #watch: ListWatch<string>;
+  #changed = new AbortController();
+  #handledRevision = 0n;
+  #onPaused: (() => void) | undefined;
+
+  constructor(client: Client, name: string, warn: Warn) {
+    this.#name = name;
+    this.#watch = new ListWatch(client, {
+      range: { prefix: controlPrefix(name) },
+      codec: lenientText,
+      onBatch: (batch) => this.#onBatch(batch),
+      action: `watch for a pause of job ${name}`,
+      warn,
+    });
+  }
+
+  get #isPaused(): boolean {
+    return this.#keys.entries.has(pauseKey(this.#name));
+  }
+
+  /** The key of a request that has not been handled. */
+  get request(): KeyValue | undefined {
+    const request = this.#keys.entries.get(requestKey(this.#name));
+    return request !== undefined && request.modRevision > this.#handledRevision ? request : undefined;
+  }
+
+  /** Aborts at the next change. */
+  get changed(): AbortSignal {
+    return this.#changed.signal;
+  }
+
+  /** The watch shows only later that the key has gone. */
+  onHandled({ modRevision }: KeyValue): void {
+    this.#handledRevision = modRevision;
+  }
+
+  /** Waits until the job is known not to be paused. Returns `false` if `signal` aborts first. */
+  async untilResumed(signal: AbortSignal): Promise<boolean> {
+    try {
+      await this.#watch.untilFirst(`the pause of job ${this.#name}`, { signal, timeout: Number.POSITIVE_INFINITY });
+    } catch (error) {
+      if (!signal.aborted) throw error;
+    }
+    while (this.#isPaused && !signal.aborted) {
+      using either = anySignal(signal, this.changed);
+      await new Promise<void>((resolve) => onAbort(either.signal, resolve));
+    }
+    return !signal.aborted;
+  }
+
+  /** Calls `listener` whenever the job is found paused. */
+  onPaused(listener: () => void): void {
+    this.#onPaused = listener;
+    if (this.#isPaused) listener();
+  }
+
+  [Symbol.dispose](): void {
+    void this.#watch.close();
+  }
+
+  #onBatch(batch: WatchBatch<string>): void {
+    if (this.#keys.apply(batch).length === 0) return;
+    const changed = this.#changed;
+    this.#changed = new AbortController();
+    changed.abort();
+    if (this.#isPaused) this.#onPaused?.();
+  }
+}

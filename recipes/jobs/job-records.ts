@@ -1,0 +1,129 @@
+// The keys through which a schedule or singleton is seen and steered. They are apart from a schedule's own record, which
+// a leader rewrites whole, so an SDK that does not know them leaves them alone.
+//   <name>//job/history          the last results, and a requested run in progress; only the leader writes it
+//   <name>//job/control/pause    who paused the job
+//   <name>//job/control/request  who asked for a run; the write that starts the run deletes it
+
+import { fieldsOf, parseFields } from "../../sdk/internal/json-fields.ts";
+import { jobRunChannel } from "../diagnostics.ts";
+import { jobPrefix } from "../ownership/contenders.ts";
+import { toDate } from "./schedule-record.ts";
+
+export const historyKey = (name: string): string => `${jobPrefix(name)}history`;
+export const controlPrefix = (name: string): string => `${jobPrefix(name)}control/`;
+export const pauseKey = (name: string): string => `${controlPrefix(name)}pause`;
+export const requestKey = (name: string): string => `${controlPrefix(name)}request`;
+
+/** The field `controls` of a candidate that obeys the control keys. */
+export const controlsVersion = 1;
+
+/**
+ * A run of a schedule, or of a singleton's task, that has ended.
+ *
+ * @experimental
+ */
+export interface JobResult {
+  /** As in {@link ScheduleRun.state}. A singleton records no run that its signal has ended. */
+  readonly state: "done" | "failed" | "interrupted";
+  readonly startedAt: Date;
+  /** `undefined` if its instance crashed or lost leadership. */
+  readonly durationMs: number | undefined;
+  /** Host name and process ID of the instance, separated by a space. */
+  readonly by: string;
+  /** Who asked for the run with {@link runJob}; `undefined` for any other run. */
+  readonly requestedBy: string | undefined;
+  /** What a failed run threw. The message is not stored, because it may contain a secret. */
+  readonly error: { readonly name: string | undefined; readonly code: string | undefined } | undefined;
+}
+
+/**
+ * A pause, or a request for a run.
+ *
+ * @experimental
+ */
+export interface JobOrder {
+  /** Who gave it, in their own words. */
+  readonly by: string;
+  /** When, by their clock. */
+  readonly at: Date;
+  readonly reason: string | undefined;
+}
+
+export type JobKind = "schedule" | "singleton";
+
+export type RunStart = Pick<JobResult, "startedAt" | "by" | "requestedBy">;
+
+export interface JobHistory {
+  readonly kind: JobKind;
+  /** Newest first. */
+  readonly results: readonly JobResult[];
+  /** The requested run that has started and not ended. */
+  readonly requested: RunStart | undefined;
+}
+
+const maxResults = 10;
+
+export const emptyHistory = (kind: JobKind): JobHistory => ({ kind, results: [], requested: undefined });
+
+export const withResult = ({ kind, results }: JobHistory, result: JobResult): JobHistory => ({
+  kind,
+  results: [result, ...results].slice(0, maxResults),
+  requested: undefined,
+});
+
+/** Counts the failures since the last success. A shutdown says nothing about the job, so interrupted runs do not count. */
+export function consecutiveFailures(results: readonly JobResult[]): number {
+  const ended = results.filter(({ state }) => state !== "interrupted");
+  const success = ended.findIndex(({ state }) => state === "done");
+  return success === -1 ? ended.length : success;
+}
+
+/** Publishes the newest result of `history`. */
+export function publishResult(name: string, { kind, results }: JobHistory): void {
+  const { state, durationMs } = results[0]!;
+  jobRunChannel.publish({ kind, name, state, durationMs, failures: consecutiveFailures(results) });
+}
+
+/** Keeps a name or a code only if it has the form of an identifier, because a library may put any text there. */
+export function identifyError(error: unknown): NonNullable<JobResult["error"]> {
+  const { name, code } = fieldsOf(error);
+  const identifier = (value: unknown): string | undefined =>
+    (typeof value === "string" || typeof value === "number") && /^[\w.-]{1,64}$/.test(`${value}`)
+      ? `${value}`
+      : undefined;
+  return { name: identifier(name), code: identifier(code) };
+}
+
+const textOf = (value: unknown): string | undefined => (typeof value === "string" ? value : undefined);
+
+function toStart(value: unknown): RunStart | undefined {
+  const { startedAt, by, requestedBy } = fieldsOf(value);
+  const date = toDate(startedAt);
+  return date && { startedAt: date, by: textOf(by) ?? "", requestedBy: textOf(requestedBy) };
+}
+
+function toResult(value: unknown): JobResult | undefined {
+  const start = toStart(value);
+  const { state, durationMs, error } = fieldsOf(value);
+  if (start === undefined || (state !== "done" && state !== "failed" && state !== "interrupted")) return undefined;
+  return {
+    ...start,
+    state,
+    durationMs: typeof durationMs === "number" ? durationMs : undefined,
+    error: error === undefined ? undefined : identifyError(error),
+  };
+}
+
+/** Returns `undefined` for a value that is no history. */
+export function decodeHistory(text = ""): JobHistory | undefined {
+  const { kind, results, requested } = parseFields(text);
+  if ((kind !== "schedule" && kind !== "singleton") || !Array.isArray(results)) return undefined;
+  const known = results.slice(0, maxResults).flatMap((result) => toResult(result) ?? []);
+  return { kind, results: known, requested: toStart(requested) };
+}
+
+/** Any value counts, so that `quorate put` can pause a job too. */
+export function decodeOrder(text: string): JobOrder {
+  const { by, at, reason } = parseFields(text);
+  return { by: textOf(by) ?? "unknown", at: toDate(at) ?? new Date(0), reason: textOf(reason) };
+}

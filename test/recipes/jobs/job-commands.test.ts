@@ -1,0 +1,258 @@
+// Seeing and steering schedules and singletons from another process.
+
+import assert from "node:assert/strict";
+import { once as nextEvent } from "node:events";
+import * as prometheus from "prom-client";
+import {
+  collectMetrics,
+  deleteJob,
+  Election,
+  inspectJob,
+  listJobs,
+  Mutex,
+  pauseJob,
+  resumeJob,
+  runJob,
+  runOnce,
+  type ScheduleContext,
+  startSchedule,
+  startSingleton,
+} from "../../../recipes/index.ts";
+import { describeHolder } from "../../../recipes/ownership/contenders.ts";
+import type { Client } from "../../../sdk/index.ts";
+import { simulate } from "../../support/simulation.ts";
+import { sleep, waitFor } from "../../support/wait.ts";
+
+const yearly = "0 0 29 2 *";
+const everySecond = "* * * * * *";
+const untilAborted = ({ signal }: { readonly signal: AbortSignal }) => nextEvent(signal, "abort");
+const untilLed = (client: Client, name: string) =>
+  waitFor(`${name} has a leader and a record`, async () => {
+    const job = await inspectJob(client, name);
+    return job?.leader !== undefined && (job.kind === "singleton" || job.pattern !== undefined);
+  });
+
+simulate("the last ten results have the name and code of an error, and nothing of its message", async (world) => {
+  const registry = new prometheus.Registry();
+  using _metrics = collectMetrics(prometheus, { registry });
+  const [worker, operator] = [await world.connect(), await world.connect()];
+  const thrown = [
+    Object.assign(new TypeError("secret"), { code: "E_DB" }),
+    "secret",
+    { name: "a secret", code: "x=secret" },
+  ];
+  let runs = 0;
+  const job = startSchedule(worker, "report", everySecond, async () => {
+    await sleep(200);
+    if (++runs > 9) throw thrown[runs - 10];
+  }).on("failure", () => undefined);
+  await waitFor("twelve runs", async () => (await inspectJob(operator, "report"))?.failures === 3);
+  assert.match(await registry.metrics(), /schedule_next_run_timestamp_seconds\{schedule="report"\} \d+\n/);
+  await job.close();
+  const { results, pattern, timeZone, leader } = (await inspectJob(operator, "report"))!;
+  assert.deepEqual([results.length, pattern, timeZone, leader], [10, everySecond, "UTC", undefined]);
+  const unknown = { name: undefined, code: undefined };
+  assert.deepEqual(
+    results.slice(0, 4).map(({ error }) => error),
+    [unknown, unknown, { name: "TypeError", code: "E_DB" }, undefined],
+  );
+  assert(results.every(({ durationMs }) => durationMs! >= 200 && durationMs! < 300));
+  assert.doesNotMatch(
+    JSON.stringify((await operator.kv.list({ prefix: "" })).items.map(({ value }) => value)),
+    /secret/,
+  );
+  const page = await registry.metrics();
+  assert.match(page, /job_runs_total\{kind="schedule",result="failed"\} 3\n/);
+  assert.match(page, /job_repeated_failures_total\{kind="schedule"\} 2\n/);
+  assert.doesNotMatch(page, /\{schedule="report"\}/);
+  assert.deepEqual(world.warnings, []);
+});
+
+for (const missed of ["latest", "none", "all"] as const) {
+  simulate(`a pause survives a deploy, and its slots run afterwards only with all: ${missed}`, async (world) => {
+    const operator = await world.connect();
+    const slots: number[] = [];
+    const deploy = async () =>
+      startSchedule(
+        await world.connect(),
+        "report",
+        "*/5 * * * * *",
+        ({ scheduledAt }) => slots.push(scheduledAt.getTime()),
+        { missed },
+      );
+    const first = await deploy();
+    await waitFor("a run", () => slots.length > 0);
+    assert.deepEqual(
+      [await pauseJob(operator, "report", { by: "ann", reason: "bad data" }), await pauseJob(operator, "report")],
+      [true, false],
+    );
+    await sleep(12_000);
+    await using _second = await deploy();
+    await first.close();
+    await sleep(15_000);
+    const { pause, nextRunAt } = (await inspectJob(operator, "report"))!;
+    assert.deepEqual([slots.length, pause?.by, pause?.reason, nextRunAt], [1, "ann", "bad data", undefined]);
+    assert.deepEqual([await resumeJob(operator, "report"), await resumeJob(operator, "report")], [true, false]);
+    await sleep(4500);
+    assert.deepEqual(
+      slots.map((slot) => (slot - slots[0]!) / 1000),
+      missed === "all" ? [0, 5, 10, 15, 20, 25, 30] : [0, 30],
+    );
+  });
+}
+
+simulate("no slot starts after a pause, even if the leader has not seen it", async (world) => {
+  const [worker, operator] = [await world.start(), await world.connect()];
+  let runs = 0;
+  await using _job = startSchedule(worker.client, "report", "*/5 * * * * *", () => runs++);
+  await waitFor("a result", async () => (await inspectJob(operator, "report"))?.results.length === 1);
+  const start = worker.faults.holdRequest("KV/Txn");
+  await start.reached;
+  await pauseJob(operator, "report");
+  await start.release();
+  await sleep(11_000);
+  assert.equal(runs, 1);
+});
+
+simulate("a requested run waits for the run in progress, happens once, and takes no slot", async (world) => {
+  const operator = await world.connect();
+  const runs: ScheduleContext[] = [];
+  let active = 0;
+  const body = async (context: ScheduleContext): Promise<void> => {
+    runs.push(context);
+    assert.equal(++active, 1);
+    await sleep(2000);
+    active--;
+  };
+  await using _one = startSchedule(await world.connect(), "report", "*/10 * * * * *", body);
+  await using _two = startSchedule(await world.connect(), "report", "*/10 * * * * *", body);
+  await waitFor("a run", () => runs.length === 1);
+  assert.deepEqual([await runJob(operator, "report", { by: "ann" }), await runJob(operator, "report")], [true, false]);
+  await sleep(15_000);
+  const { results, request } = (await inspectJob(operator, "report"))!;
+  assert.deepEqual(
+    results.map(({ state, requestedBy }) => [state, requestedBy]),
+    [
+      ["done", undefined],
+      ["done", "ann"],
+      ["done", undefined],
+    ],
+  );
+  assert.deepEqual([request, runs[2]!.scheduledAt.getTime() - runs[0]!.scheduledAt.getTime()], [undefined, 10_000]);
+  await pauseJob(operator, "report");
+  await runJob(operator, "report");
+  await sleep(30_000);
+  assert.equal(runs.length, 4);
+  assert.deepEqual(world.warnings, []);
+});
+
+simulate("a requested run happens although the response to its start is lost", async (world) => {
+  const [worker, operator] = [await world.start(), await world.connect()];
+  let runs = 0;
+  await using _job = startSchedule(worker.client, "report", yearly, () => runs++);
+  await untilLed(operator, "report");
+  const start = worker.faults.holdResponse("KV/Txn");
+  await runJob(operator, "report");
+  await start.reached;
+  start.drop();
+  await sleep(5000);
+  assert.equal(runs, 1);
+});
+
+simulate("a requested run that a crash ends is recorded, and never repeated", async (world) => {
+  const [worker, operator] = [await world.start(), await world.connect()];
+  let runs = 0;
+  const body = (context: ScheduleContext) => {
+    runs++;
+    return untilAborted(context);
+  };
+  const first = startSchedule(worker.client, "report", yearly, body, { retryInterrupted: true }).on(
+    "failure",
+    () => undefined,
+  );
+  await untilLed(operator, "report");
+  await runJob(operator, "report", { by: "ann" });
+  await waitFor("the run", async () => (await inspectJob(operator, "report"))?.running?.requestedBy === "ann");
+  await operator.lease.revoke((await inspectJob(operator, "report"))!.leader!.leaseId);
+  await sleep(30_000);
+  const { results, running } = (await inspectJob(operator, "report"))!;
+  assert.deepEqual([runs, running], [1, undefined]);
+  assert.deepEqual(
+    results.map(({ state, durationMs, error }) => [state, durationMs, error?.code]),
+    [["failed", undefined, "RUN_INTERRUPTED"]],
+  );
+  await first.close();
+});
+
+simulate("a command names an instance whose SDK would ignore it, and changes nothing", async (world) => {
+  const [worker, older] = [await world.connect(), await world.connect()];
+  await using _job = startSchedule(worker, "report", yearly, () => undefined);
+  await untilLed(worker, "report");
+  const value = describeHolder(older, undefined, { schedule: { pattern: `${yearly} UTC`, ordinal: 0 } });
+  new Election(older, "report").campaign(value).catch(() => undefined);
+  await waitFor("both instances", async () => (await inspectJob(worker, "report"))?.instances.length === 2);
+  for (const command of [pauseJob, resumeJob, runJob])
+    await assert.rejects(command(worker, "report"), {
+      code: "FAILED_PRECONDITION",
+      message: new RegExp(`\\(pid ${process.pid}\\) would ignore it`),
+    });
+  assert.equal(await worker.kv.count({ prefix: "report//job/control/" }), 0);
+  await older.close();
+});
+
+simulate("a singleton records its failures, stops at a pause, and starts again at its end", async (world) => {
+  const operator = await world.connect();
+  const signals: AbortSignal[] = [];
+  const body = (context: { readonly signal: AbortSignal }) => {
+    if (signals.push(context.signal) <= 2) throw new RangeError("secret");
+    return untilAborted(context);
+  };
+  const start = async () => startSingleton(await world.connect(), "poll", body).on("failure", () => undefined);
+  await using _one = await start();
+  await using _two = await start();
+  await waitFor("the third start", () => signals.length === 3);
+  await assert.rejects(runJob(operator, "poll"), { code: "FAILED_PRECONDITION", message: /is a singleton/ });
+  await pauseJob(operator, "poll");
+  await sleep(70_000);
+  assert.deepEqual([signals.length, signals[2]!.aborted], [3, true]);
+  const { kind, results } = (await inspectJob(operator, "poll"))!;
+  assert.deepEqual([kind, results.map(({ error }) => error?.name)], ["singleton", ["RangeError", "RangeError"]]);
+  await resumeJob(operator, "poll");
+  await sleep(1000);
+  assert.deepEqual([signals.length, signals[3]!.aborted, world.warnings], [4, false, []]);
+});
+
+simulate("jobs are listed with and without an instance, and deleted only without", async (world) => {
+  const client = await world.connect();
+  const retired = startSchedule(client, "jobs/retired", yearly, () => undefined);
+  await using _poll = startSingleton(client, "jobs/retired/poll", untilAborted);
+  await using _lock = await new Mutex(client, "jobs/lock").acquire();
+  await client.kv.put("jobs/data", JSON.stringify({ pattern: `${yearly} UTC`, since: new Date(0) }));
+  await runOnce(client, "jobs/migration", () => undefined);
+  await untilLed(client, "jobs/retired");
+  const names = async (startsWith?: string) => (await listJobs(client, { startsWith })).jobs.map(({ name }) => name);
+  await assert.rejects(deleteJob(client, "jobs/retired"), { code: "FAILED_PRECONDITION", message: /still runs it/ });
+  await pauseJob(client, "jobs/retired");
+  await retired.close();
+  await assert.rejects(runJob(client, "jobs/retired"), { code: "FAILED_PRECONDITION", message: /no instance/ });
+  assert.deepEqual(
+    [await names(), await names("jobs/retired/")],
+    [["jobs/retired", "jobs/retired/poll"], ["jobs/retired/poll"]],
+  );
+  for (const name of ["jobs/data", "jobs/lock", "jobs/migration", "jobs/none"])
+    for (const command of [deleteJob, pauseJob]) await assert.rejects(command(client, name), { code: "NOT_FOUND" });
+  await deleteJob(client, "jobs/retired");
+  assert.deepEqual([await names(), await client.kv.count({ prefix: "jobs/retired" })], [["jobs/retired/poll"], 1]);
+});
+
+simulate("deleting a job spares the marker of a one-time task with its name", async (world) => {
+  const client = await world.connect();
+  const job = startSchedule(client, "cleanup", yearly, () => undefined);
+  await untilLed(client, "cleanup");
+  await job.close();
+  await client.kv.delete("cleanup");
+  assert.equal(await runOnce(client, "cleanup", () => undefined), true);
+  await deleteJob(client, "cleanup");
+  assert.equal(await runOnce(client, "cleanup", () => undefined), false);
+  assert.equal(await inspectJob(client, "cleanup"), undefined);
+});

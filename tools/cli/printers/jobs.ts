@@ -1,0 +1,85 @@
+// The output of `job list` and `job show`.
+
+import type { JobInfo, JobInstance, JobOrder, JobResult } from "../../../recipes/internal.ts";
+import { formatLeaseId } from "../../../sdk/internal.ts";
+import { goDuration } from "../../../server/lib/go-text.ts";
+import { describeHolder } from "../../diagnostics/explain/explanation.ts";
+import { lines, table, timeOf } from "./report.ts";
+
+function instanceJson({ info, leaseId, isControllable }: JobInstance): object {
+  const { host, pid, service, label } = info ?? {};
+  return { host, pid, service, label, leaseId: formatLeaseId(leaseId), isControllable };
+}
+
+export const jobJson = (job: JobInfo): object => ({
+  ...job,
+  leader: job.leader && instanceJson(job.leader),
+  instances: job.instances.map(instanceJson),
+});
+
+const timeText = (date: Date): string => timeOf(date.getTime());
+const instanceText = ({ info, leaseId }: JobInstance): string => describeHolder(info, leaseId);
+const durationText = ({ durationMs }: JobResult): string =>
+  durationMs === undefined ? "unknown" : goDuration(durationMs * 1e6);
+const patternText = ({ pattern, timeZone }: JobInfo): string =>
+  pattern === undefined ? "" : `${pattern} (${timeZone})`;
+
+const resultText = ({ state, error }: JobResult): string =>
+  [state, error?.name, error?.code].filter((part) => part !== undefined).join(" ");
+
+const orderText = ({ by, at, reason }: JobOrder): string =>
+  `by ${by} at ${timeText(at)}${reason === undefined ? "" : `: ${reason}`}`;
+
+function stateText({ kind, pause, leader, running }: JobInfo): string {
+  if (running !== undefined) return pause === undefined ? "running" : "running, paused";
+  if (pause !== undefined) return "paused";
+  if (leader === undefined) return "no instance";
+  return kind === "singleton" ? "running" : "waiting";
+}
+
+/** A slot is overdue after a minute, which outlasts the failover after a crash. */
+const nextText = ({ nextRunAt }: JobInfo, nowMs: number): string =>
+  nextRunAt === undefined ? "" : timeText(nextRunAt) + (nowMs - nextRunAt.getTime() > 60_000 ? " (overdue)" : "");
+
+export function jobTable(jobs: readonly JobInfo[], nowMs: number): string {
+  const lastText = ({ results: [last], failures }: JobInfo): string =>
+    last === undefined ? "" : resultText(last) + (failures > 1 ? ` (${failures} in a row)` : "");
+  return table(
+    ["Job", "Pattern", "State", "Next Run", "Instance", "Last Result"],
+    jobs.map((job) => [
+      job.name,
+      job.kind === "singleton" ? "singleton" : patternText(job),
+      stateText(job),
+      nextText(job, nowMs),
+      job.leader === undefined ? "" : instanceText(job.leader),
+      lastText(job),
+    ]),
+  );
+}
+
+export function jobText(job: JobInfo, nowMs: number): string {
+  const { running, pause, request, results } = job;
+  const facts: readonly (readonly [string, string | undefined])[] = [
+    [job.kind === "schedule" ? "Schedule" : "Singleton", job.name],
+    ["Pattern", patternText(job)],
+    ["State", stateText(job)],
+    ["Paused", pause && orderText(pause)],
+    ["Requested", request && orderText(request)],
+    ["Running", running && `on ${running.by} since ${timeText(running.startedAt)}`],
+    ["Next run", nextText(job, nowMs)],
+    ...job.instances.map((instance) => {
+      const text = instanceText(instance) + (instance.isControllable ? "" : ", which ignores pauses and requests");
+      return [instance === job.leader ? "Leader" : "Standby", text] as const;
+    }),
+  ];
+  const head = lines(facts.flatMap(([label, text]) => (text ? [`${`${label}:`.padEnd(11)}${text}`] : [])));
+  if (results.length === 0) return `${head}No run has ended yet.\n`;
+  const rows = results.map((result) => [
+    timeText(result.startedAt),
+    durationText(result),
+    resultText(result),
+    result.by,
+    result.requestedBy ?? "",
+  ]);
+  return head + table(["Started", "Duration", "Result", "Instance", "Requested By"], rows);
+}

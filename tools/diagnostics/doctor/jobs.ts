@@ -1,0 +1,54 @@
+// Reports a schedule or singleton that fails, makes no progress or is paused.
+
+import type { JobInfo, StoredJob } from "../../../recipes/internal.ts";
+import { shellQuotePositional } from "../../../server/lib/shell-quote.ts";
+import { describeHolder } from "../explain/explanation.ts";
+import { type Finding, finding } from "../finding.ts";
+
+/** How long a run may block the next slot. It allows for a small difference between the clocks. */
+const blockedSlotMs = 10_000;
+/** How late a slot may be without a run in progress. It outlasts the failover after a crash. */
+const lateSlotMs = 60_000;
+/** A singleton restarts within a minute, and records no success while it runs. */
+const minRecoveryMs = 120_000;
+
+export function checkJob(job: StoredJob, nowMs: number): readonly Finding[] {
+  const advice = `quorate job show ${shellQuotePositional(job.info.name)}`;
+  return [...failureFindings(job, nowMs, advice), ...progressFindings(job, nowMs, advice), ...pauseFindings(job.info)];
+}
+
+function failureFindings({ info, hasTimedOut }: StoredJob, nowMs: number, advice: string): readonly Finding[] {
+  const { name, kind, failures: count, results } = info;
+  if (hasTimedOut && count < 2) return [finding("warning", "schedule.timedOut", { name }, advice)];
+  const last = results.find(({ state }) => state === "failed");
+  if (count === 0 || last === undefined) return [];
+  const { startedAt, durationMs = 0 } = last;
+  const sinceMs = nowMs - startedAt.getTime() - durationMs;
+  if (kind === "singleton" && sinceMs > minRecoveryMs + durationMs) return [];
+  const error = [last.error?.name, last.error?.code].filter((part) => part !== undefined).join(" ") || "?";
+  return count === 1
+    ? [finding("note", "job.failed", { name, error, who: last.by }, advice)]
+    : [finding("warning", "job.failing", { name, count, error, who: last.by }, advice)];
+}
+
+function progressFindings({ info, overdueAfterMs }: StoredJob, nowMs: number, advice: string): readonly Finding[] {
+  const { name, running, nextRunAt, instances } = info;
+  const lateMs = nowMs - (nextRunAt?.getTime() ?? Number.POSITIVE_INFINITY);
+  if (running !== undefined) {
+    const runningMs = nowMs - running.startedAt.getTime();
+    const values = { name, who: running.by, runningSeconds: runningMs / 1000 };
+    if (lateMs > blockedSlotMs) return [finding("warning", "schedule.blocked", values, advice)];
+    return runningMs > overdueAfterMs ? [finding("warning", "schedule.slow", values, advice)] : [];
+  }
+  if (lateMs <= lateSlotMs) return [];
+  const code = instances.length === 0 ? "schedule.unattended" : "schedule.late";
+  return [finding("warning", code, { name, lateSeconds: lateMs / 1000 }, advice)];
+}
+
+function pauseFindings({ name, pause, instances }: JobInfo): readonly Finding[] {
+  if (pause === undefined) return [];
+  const older = instances.find(({ isControllable }) => !isControllable);
+  return older === undefined
+    ? [finding("note", "job.paused", { name, who: pause.by }, `quorate job show ${shellQuotePositional(name)}`)]
+    : [finding("warning", "job.pauseIgnored", { name, who: describeHolder(older.info, older.leaseId) })];
+}
