@@ -32,11 +32,15 @@ export async function findRecordedJobs(
   signal: AbortSignal,
 ): Promise<JobScan & Pick<LeaseScan, "denial">> {
   const { candidates, isTruncated, denial } = await scanLeases(client, signal, ["lock"]);
-  const recorded = await mapConcurrently([...candidates.keys()].slice(0, maxJobs), maxConcurrentRequests, async (name) => {
-    const read = client.txn().then(op.keys(name), op.keys({ prefix: jobPrefix(name) }, { limit: 1 }));
-    const found = await read.commit({ signal }).catch(ignoreDenial);
-    return found?.responses.some((keys) => keys.length > 0) ? [name] : [];
-  });
+  const recorded = await mapConcurrently(
+    [...candidates.keys()].slice(0, maxJobs),
+    maxConcurrentRequests,
+    async (name) => {
+      const read = client.txn().then(op.keys(name), op.keys({ prefix: jobPrefix(name) }, { limit: 1 }));
+      const found = await read.commit({ signal }).catch(ignoreDenial);
+      return found?.responses.some((keys) => keys.length > 0) ? [name] : [];
+    },
+  );
   const scan = await readJobs(client, [...recorded.flat(), ...scannedNames], signal);
   return { jobs: scan.jobs, isTruncated: scan.isTruncated || isTruncated || candidates.size > maxJobs, denial };
 }

@@ -2,8 +2,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Election, Mutex, openSession, ReadWriteLock, Semaphore, type Session } from "../../../recipes/index.ts";
-import { findLocks, findLocksBelow } from "../../../recipes/inspect/lock-scan.ts";
 import { findRecordedJobs } from "../../../recipes/inspect/jobs.ts";
+import { findLocks, findLocksBelow } from "../../../recipes/inspect/lock-scan.ts";
 import { type Client, connect } from "../../../sdk/index.ts";
 import { createRandom } from "../../../server/lib/random.ts";
 import { systemClock } from "../../../server/lib/system/system-clock.ts";
