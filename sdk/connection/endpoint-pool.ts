@@ -2,9 +2,10 @@
 // decides. It does not retry calls.
 
 import { InvalidArgumentError, type StoreMismatchError } from "../errors.ts";
-import { type CancelSignal, createDeferred } from "../internal/abort.ts";
+import type { CancelSignal } from "../internal/abort.ts";
 import { runDetached } from "../internal/async-context.ts";
-import { type Clock, type Timer, waitAtMost } from "../internal/clock.ts";
+import type { Clock, Timer } from "../internal/clock.ts";
+import { Waiters } from "../internal/waiters.ts";
 import type { LoadBalancingPolicy } from "../options.ts";
 import { type Address, parseAddress } from "./address.ts";
 import { type Choice, chooseMember, isRoundOver, type Situation, trialReason } from "./choose-member.ts";
@@ -56,8 +57,8 @@ export class EndpointPool {
   #next = 0;
   /** Undefined until a call needs a connection. */
   #searchSinceMs: number | undefined;
-  /** Resolves when the calls that wait for a connection can continue or fail. */
-  #progress = createDeferred<void>();
+  /** The calls that wait for a connection. They are woken when they can continue or fail. */
+  readonly #waiters = new Waiters();
   #timer: Timer | undefined;
   #isDeciding = false;
   /** Whether something has happened since {@link chooseMember} was last called. */
@@ -201,10 +202,11 @@ export class EndpointPool {
       if (this.#state === "rejected" && this.mismatch !== undefined) throw this.mismatch;
       const leftMs = endMs - this.#clock.nowMs();
       if (leftMs <= 0) throw this.#unreachable(timeoutMs);
-      const { promise } = this.#progress;
+      // The wait begins first, because the decision may end it.
+      const woken = this.#waiters.wait(this.#clock, leftMs, signal);
       this.#searchSinceMs ??= this.#clock.nowMs();
       this.#decide();
-      await waitAtMost(this.#clock, promise, leftMs, signal);
+      await woken;
     }
   }
 
@@ -231,7 +233,7 @@ export class EndpointPool {
     for (const endpoint of this.#ranked()) endpoint.close();
     this.#current = undefined;
     this.#trials.advance(undefined, this.#clock.nowMs());
-    this.#wakeCalls();
+    this.#waiters.wakeAll();
   }
 
   /** Chooses until nothing changes. Carrying out a choice calls listeners, which may report further events. */
@@ -288,7 +290,7 @@ export class EndpointPool {
     this.#wasOnFallback = endpoint.isFallback;
     // The next search starts from this endpoint.
     if (this.#options.policy === "sticky" && !endpoint.isFallback) this.#next = this.#endpoints.indexOf(endpoint);
-    this.#wakeCalls();
+    this.#waiters.wakeAll();
   }
 
   #dial(endpoint: Endpoint): void {
@@ -315,15 +317,10 @@ export class EndpointPool {
     this.#forgetFallbacksIfReplaced();
     if (!this.#followsReplacement() && this.mismatch !== undefined) {
       this.#setState("rejected");
-      this.#wakeCalls();
+      this.#waiters.wakeAll();
     }
     for (const endpoint of this.#endpoints) endpoint.startRound(this.#clock.nowMs());
     if (!isRoundOver(this.#endpoints)) this.#decide();
-  }
-
-  #wakeCalls(): void {
-    this.#progress.resolve();
-    this.#progress = createDeferred();
   }
 
   #setState(state: PoolState): void {

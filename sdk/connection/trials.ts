@@ -2,10 +2,11 @@
 //
 // A member without a leader may be partitioned from its peers, but it also may be in an election, or the whole cluster may
 // have lost its quorum. Its connection therefore stays in use until another has shown a leader that this member does not know.
-import { type CancelSignal, createDeferred, type Deferred } from "../internal/abort.ts";
+import type { CancelSignal } from "../internal/abort.ts";
 import { backoffMs } from "../internal/backoff.ts";
 import { type Clock, waitAtMost } from "../internal/clock.ts";
 import type { Random } from "../internal/random.ts";
+import { Waiters } from "../internal/waiters.ts";
 import type { TrialReason } from "./choose-member.ts";
 import type { Connection } from "./connection.ts";
 import type { Endpoint } from "./endpoint.ts";
@@ -36,7 +37,7 @@ export class Trials {
   readonly #rounds = { leader: noRounds(), return: noRounds() };
   #quorumLostAtMs = 0;
   /** The connections for whose leader calls are waiting. */
-  readonly #awaited = new Map<Connection, Deferred<void>>();
+  readonly #awaited = new Map<Connection, Waiters>();
 
   constructor(options: TrialsOptions) {
     this.#options = options;
@@ -54,10 +55,10 @@ export class Trials {
   /** Call it after every event. It ends the waits that are over, and begins a round if one is due. */
   advance(reason: TrialReason | undefined, nowMs: number): void {
     const { random, endpoints } = this.#options;
-    for (const [connection, waited] of this.#awaited) {
+    for (const [connection, waiters] of this.#awaited) {
       if (this.#leaderless().includes(connection)) continue;
       this.#awaited.delete(connection);
-      waited.resolve();
+      waiters.wakeAll();
     }
     if (reason !== this.#reason) this.#changeReason(reason, nowMs);
     if (reason === undefined) return;
@@ -97,9 +98,9 @@ export class Trials {
   async waitForLeader(connection: Connection, timeoutMs: number, signal: CancelSignal | undefined): Promise<void> {
     if (!this.#leaderless().includes(connection)) return;
     void connection.liveness.checkLeader();
-    const waited = this.#awaited.get(connection) ?? createDeferred<void>();
-    this.#awaited.set(connection, waited);
-    await waitAtMost(this.#options.clock, waited.promise, Math.min(maxWaitMs, timeoutMs / 2), signal);
+    const waiters = this.#awaited.get(connection) ?? new Waiters();
+    this.#awaited.set(connection, waiters);
+    await waiters.wait(this.#options.clock, Math.min(maxWaitMs, timeoutMs / 2), signal);
   }
 
   #leaderless(): readonly Connection[] {
