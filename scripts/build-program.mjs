@@ -2,6 +2,7 @@
 // and so is compiling one script that contains them all. The program is therefore split into chunks at each `import()`.
 // The chunks are CommonJS, which program-main.cjs can load from a code cache.
 import { chmodSync, cpSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { createRequire } from "node:module";
 import { dirname, join, relative, sep } from "node:path";
 import { fileURLToPath } from "node:url";
 
@@ -36,6 +37,8 @@ const programPlugin = (isExternal) => ({
       if (importer === undefined) return null;
       // grpc-js loads it only for channelz and ORCA, which the program does not use. It is as large as grpc-js itself.
       if (name === "@grpc/proto-loader" || isExternal(name, importer)) return { id: name, external: true };
+      // Its `eval` reads its own variables by name. They keep their names only in the scope of a CommonJS module.
+      if (name === "ordered-binary") return createRequire(importer).resolve(name);
       if (name !== "string-width") return null;
       // yargs imports it at once, but needs it only for help. Its Unicode patterns take longer to compile than all of yargs.
       // All importers get our version, because yargs would add three copies of older ones.
@@ -90,7 +93,10 @@ export async function bundle(entry, isExternal, { splitting = false } = {}) {
     transform: { target: "node22", define: { "import.meta.resolve": "undefined" } },
     tsconfig: false,
     plugins: [programPlugin(isExternal)],
-    onLog: (level, log, print) => print(level === "warn" ? "error" : level, log),
+    onLog(level, log, print) {
+      const isHandled = log.code === "EVAL" && log.id?.endsWith(join("ordered-binary", "dist", "index.cjs"));
+      if (!isHandled) print(level === "warn" ? "error" : level, log);
+    },
     write: false,
     output: {
       format: "cjs",
