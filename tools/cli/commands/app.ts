@@ -17,7 +17,7 @@ import {
   lacksCertificate,
   outputPathOf,
   writeAppFile,
-} from "../credentials/app-file.ts";
+} from "../app/credentials-file.ts";
 import {
   checkName,
   describeKeys,
@@ -27,7 +27,7 @@ import {
   permissionOf,
   riskyChanges,
   rolePrefix,
-} from "../credentials/app-permissions.ts";
+} from "../app/permissions.ts";
 import { revocationFlags, revoke } from "../credentials/revocation.ts";
 import { flag } from "../flag.ts";
 import { lines, print, table } from "../printers/report.ts";

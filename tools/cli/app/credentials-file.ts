@@ -20,9 +20,9 @@ import { readTls } from "../client/connect.ts";
 import type { CommandContext } from "../client/context.ts";
 import { checkWritable } from "../client/output-file.ts";
 import { flag } from "../flag.ts";
-import { checkCertificateRequest, issueCertificate, minRenewableTtlMs } from "./certificates.ts";
-import { pkiDirOf } from "./local-credentials.ts";
-import { revokeAllOf } from "./revocation.ts";
+import { checkCertificateRequest, issueCertificate, minRenewableTtlMs } from "../credentials/certificates.ts";
+import { pkiDirOf } from "../credentials/local-credentials.ts";
+import { revokeAllOf } from "../credentials/revocation.ts";
 
 export const fileFlags = [
   flag.string(
