@@ -1,4 +1,4 @@
-// The context file that `app create` and `app reissue` write for an application.
+// The context file of an application: which credentials it gets, and which existing ones stay.
 
 import { randomBytes, X509Certificate } from "node:crypto";
 import { existsSync } from "node:fs";
@@ -9,20 +9,34 @@ import { type Context, type ContextFile, endpointsIn, readContext } from "../../
 import type { Client } from "../../../sdk/index.ts";
 import { firstIssuedMsOf } from "../../../sdk/internal/renewable-certificate.ts";
 import { defaultServicePrefix } from "../../../sdk/internal/service-prefix.ts";
-import { readTls as loadTls } from "../../../sdk/internal.ts";
-import { PkiDir, writePrivateFile } from "../../../server/pki/pki-dir.ts";
+import { readTls as loadTls, rpcMethods } from "../../../sdk/internal.ts";
+import { PkiDir } from "../../../server/pki/pki-dir.ts";
 import { caFileOf } from "../../../server/pki/pki-paths.ts";
 import { certificateNames } from "../../../server/transport/tls/certificate.ts";
 import { ignoreCodes } from "../../diagnostics/client-errors.ts";
 import { certificateList } from "../../diagnostics/credentials.ts";
-import { badArguments, CommandError, exitStatus } from "../client/command-error.ts";
+import { badArguments, CommandError } from "../client/command-error.ts";
 import { readTls } from "../client/connect.ts";
 import type { CommandContext } from "../client/context.ts";
 import { checkWritable } from "../client/output-file.ts";
-import { flag } from "../flag.ts";
 import { checkCertificateRequest, issueCertificate, minRenewableTtlMs } from "../credentials/certificates.ts";
 import { pkiDirOf } from "../credentials/local-credentials.ts";
 import { revokeAllOf } from "../credentials/revocation.ts";
+import { flag } from "../flag.ts";
+import {
+  type Destination,
+  deletePendingFile,
+  deliver,
+  fileNameOf,
+  pendingPathOf,
+  writePendingFile,
+} from "./pending-file.ts";
+
+export const ttlFlag = flag.duration(
+  "ttl",
+  "Lifetime of the certificate and of each renewal; an application keeps its lifetime",
+  "2160h",
+);
 
 export const fileFlags = [
   flag.string(
@@ -31,30 +45,33 @@ export const fileFlags = [
     "",
     { short: "o" },
   ),
-  flag.duration("ttl", "Lifetime of the certificate and of each renewal; an application keeps its lifetime", "2160h"),
+  ttlFlag,
 ];
 
-export interface FileRequest {
-  readonly user: string;
-  /** Undefined for stdout. */
-  readonly path: string | undefined;
+export interface FileRequest extends Destination {
   readonly hasUser: boolean;
-  /** If set, the password of an existing user is replaced once this resolves. Otherwise the file must have it. */
-  readonly confirmNewPassword?: () => Promise<void>;
+  /** Whether the user has its role, so that its credentials may be in use. */
+  readonly hasRole: boolean;
+  /** False if there is only a pending file to take care of. */
+  readonly isRequired: boolean;
+  /** Set to replace the credentials, even if the file has working ones. */
+  readonly isReissue?: true;
 }
 
-export interface AppFile {
-  /** Undefined if the existing file needs no change. */
-  readonly contents: ContextFile | undefined;
-  /** The password that the user must be given, if the file has a new one. */
-  readonly newPassword?: string;
+export interface PreparedFile {
+  /** Whether the existing credentials stay, and no file is written. */
+  readonly isKept: boolean;
+  /** The password that the user must be given before the file is delivered. */
+  readonly newPassword?: string | undefined;
+  /** Issues the credentials and writes the pending file. Returns the function that delivers it. */
+  stage(): Promise<() => Promise<void>>;
 }
 
 export const generatePassword = (): string => randomBytes(24).toString("base64url");
 
 /** Returns undefined for stdout. */
 export function outputPathOf({ flags }: CommandContext, user: string): string | undefined {
-  const out = flags.string("output") || `${encodeURIComponent(user.replaceAll("/", "-"))}.context.json`;
+  const out = flags.string("output") || fileNameOf(user);
   return out === "-" ? undefined : resolve(out);
 }
 
@@ -63,39 +80,41 @@ export async function hasManagedCertificates(client: Client): Promise<boolean> {
   return response?.hasManagedCertificates === true;
 }
 
+const isUsable = (record: CertificateInfo): boolean =>
+  record.isRenewable && !record.isRevoked && !record.isCaReplaced && record.expiresMs > Date.now();
+
 /** Whether the cluster manages certificates, and `user` has no renewable one that still works. */
 export async function lacksCertificate(client: Client, user: string): Promise<boolean> {
   const response = await client.raw.call(certificateList, { user }).catch(ignoreCodes("UNIMPLEMENTED"));
-  const isValid = (record: CertificateInfo): boolean =>
-    record.user === user &&
-    record.isRenewable &&
-    !record.isRevoked &&
-    !record.isCaReplaced &&
-    record.expiresMs > Date.now();
-  return response?.hasManagedCertificates === true && !response.certificates.some(isValid);
+  const isOwnAndUsable = (record: CertificateInfo): boolean => record.user === user && isUsable(record);
+  return response?.hasManagedCertificates === true && !response.certificates.some(isOwnAndUsable);
 }
 
-/** Issues the credentials and writes them. @throws CommandError if a file exists that is not this user's in this cluster. */
-export async function writeAppFile(context: CommandContext, client: Client, request: FileRequest): Promise<AppFile> {
-  const { path } = request;
-  const file = await credentialsOf(context, client, request);
-  if (file.contents === undefined) return file;
-  const text = `${JSON.stringify(file.contents, null, 2)}\n`;
-  if (path === undefined) await context.out.write(text);
-  else {
-    await writePrivateFile(path, text).catch((cause: Error) => {
-      throw new CommandError(`failed to write ${path}: ${cause.message}`, exitStatus.io, { cause });
-    });
-  }
-  return file;
-}
+const textOf = (contents: ContextFile): string => `${JSON.stringify(contents, null, 2)}\n`;
 
-const foreignFile = ({ path, user }: FileRequest): CommandError =>
+const foreignFile = (user: string, { path }: Context): CommandError =>
   new CommandError(`failed to use ${path}: it is not the file of ${user} in this cluster; delete it, or set --output`);
 
-async function credentialsOf(context: CommandContext, client: Client, request: FileRequest): Promise<AppFile> {
+/** What is known before the kind of credentials matters. */
+interface Situation {
+  readonly request: FileRequest;
+  /** The fields of a new file, without credentials. */
+  readonly common: ContextFile;
+  readonly old: Context | undefined;
+  readonly pending: Context | undefined;
+}
+
+/**
+ * Decides what the file gets, and changes nothing.
+ *
+ * @throws CommandError if it cannot be issued or written, or if a file exists that is not this user's in this cluster.
+ */
+export async function prepareFile(
+  context: CommandContext,
+  client: Client,
+  request: FileRequest,
+): Promise<PreparedFile> {
   const { flags, namespace } = context;
-  const { user, path, hasUser } = request;
   const own = await loadTls(readTls(flags, ""));
   const isTls = own !== undefined || !flags.boolean("insecure-transport");
   const endpoints = listEndpoints(await context.endpoints(), isTls);
@@ -107,72 +126,133 @@ async function credentialsOf(context: CommandContext, client: Client, request: F
     ...(namespace && { namespace }),
     ...(servicePrefix && { servicePrefix }),
   } as const;
-  const old = path !== undefined && existsSync(path) ? readContext(path, {}) : undefined;
+  const [old, pending] = [request.path, pendingPathOf(request)].map((path) =>
+    path !== undefined && existsSync(path) ? readContext(path, {}) : undefined,
+  );
+  const situation = { request, common, old, pending };
   const dirPath = pkiDirOf(flags, context.io.environment);
   // The directory may belong to another cluster than the flags name.
   if (dirPath !== undefined && flags.string("cacert") === caFileOf(dirPath, "client"))
-    return { contents: { ...common, tls: await newCertificate(context, client, new PkiDir(dirPath), request, old) } };
+    return prepareCertificate(context, client, new PkiDir(dirPath), situation);
   if (await hasManagedCertificates(client)) {
     throw new CommandError(
-      "failed to issue the certificate: it needs the CA key; run this command on a member, without a context",
+      `failed to issue the certificate of ${request.user}: it needs the CA key; run this command on a member, without a context`,
     );
   }
   if (flags.isSet("ttl")) throw badArguments("--ttl requires a cluster with managed certificates");
-  if (old !== undefined && (old.username !== user || !endpoints.some((endpoint) => endpointsIn(old, [endpoint]))))
-    throw foreignFile(request);
-  // A user that does not exist may have been deleted because the password in the file had leaked.
-  const keepsPassword = hasUser && request.confirmNewPassword === undefined;
-  await request.confirmNewPassword?.();
-  if (old !== undefined) {
-    if (keepsPassword && old.servicePrefix === servicePrefix) return { contents: undefined };
-    // The application must use the prefix that its role grants.
-    const { name: _name, path: _path, servicePrefix: _previous, ...kept } = old;
-    const updated = { ...kept, ...(servicePrefix && { servicePrefix }) };
-    if (keepsPassword) return { contents: updated };
-    const newPassword = generatePassword();
-    return { contents: { ...updated, password: newPassword }, newPassword };
+  return preparePassword(context, client, own, situation);
+}
+
+/** Whether a login fails for its password. While auth is disabled, the cluster does not tell. */
+async function isRejected(client: Client, name: string, password: string): Promise<boolean> {
+  if (!(await client.auth.status()).isEnabled) return false;
+  const login = client.raw.call(rpcMethods.auth.authenticate, { name, password });
+  return (await login.catch(ignoreCodes("AUTH_FAILED"))) === undefined;
+}
+
+/** Returns the pending file, unless the user's password has been set to another one or must be replaced. */
+async function resumableOf(client: Client, { request, pending }: Situation): Promise<Context | undefined> {
+  // A user that does not exist may have been deleted because its password had leaked.
+  if (pending?.password === undefined || !request.hasUser || request.isReissue) return undefined;
+  // Setting a stale password would undo a revocation, or lock out the holder of a later file.
+  return request.hasRole && (await isRejected(client, request.user, pending.password)) ? undefined : pending;
+}
+
+async function preparePassword(
+  context: CommandContext,
+  client: Client,
+  own: Awaited<ReturnType<typeof loadTls>>,
+  situation: Situation,
+): Promise<PreparedFile> {
+  const { request, common, old, pending } = situation;
+  const { user } = request;
+  for (const file of [old, pending]) {
+    if (file && (file.username !== user || !common.endpoints.some((endpoint) => endpointsIn(file, [endpoint]))))
+      throw foreignFile(user, file);
   }
-  if (keepsPassword) {
+  const prepared = (contents: ContextFile, newPassword?: string): PreparedFile => {
+    if (request.path !== undefined) checkWritable(request.path);
+    const stage = async () => {
+      await writePendingFile(request, textOf(contents)).catch((error: Error) => {
+        // Stdout is the choice for a container that cannot write a file.
+        if (request.path !== undefined) throw error;
+        context.warn(`${error.message}; continuing without it. If this command is interrupted, run app reissue.`);
+      });
+      return () => deliver(context, request, textOf(contents));
+    };
+    return { isKept: false, newPassword, stage };
+  };
+  const { servicePrefix } = common;
+  // The application must use the prefix that its role grants.
+  const updated = ({ name: _name, path: _path, servicePrefix: _previous, ...kept }: Context): ContextFile => ({
+    ...kept,
+    ...(servicePrefix && { servicePrefix }),
+  });
+  const resumed = await resumableOf(client, situation);
+  if (resumed !== undefined) return prepared(updated(resumed), resumed.password);
+  if (request.hasUser && !request.isReissue) {
+    if (old !== undefined && old.servicePrefix !== servicePrefix) return prepared(updated(old));
+    if (old !== undefined || !request.isRequired)
+      return { isKept: true, stage: async () => () => deletePendingFile(request) };
     throw new CommandError(
-      `failed to write the credentials of ${user}: its password cannot be read. Set --output to its existing file, or run app reissue first`,
+      `failed to write the credentials of ${user}: its password cannot be read. Set --output to where its file is, or run app reissue first`,
     );
   }
+  const password = generatePassword();
+  if (old !== undefined) return prepared({ ...updated(old), password }, password);
   if (own?.cert !== undefined)
-    context.warn("The file has no client certificate. Add one with `quorate context set FILE --cert --key`.");
+    context.warn(
+      `The file of ${user} has no client certificate. Add one with \`quorate context set FILE --cert --key\`.`,
+    );
   const ca = [own?.ca ?? []]
     .flat()
     .map((pem) => Buffer.from(pem))
     .join("");
-  const newPassword = generatePassword();
-  return { contents: { ...common, ...(ca && { tls: { ca } }), username: user, password: newPassword }, newPassword };
+  return prepared({ ...common, ...(ca && { tls: { ca } }), username: user, password }, password);
 }
 
-async function newCertificate(
+async function prepareCertificate(
   context: CommandContext,
   client: Client,
   dir: PkiDir,
-  request: FileRequest,
-  old: Context | undefined,
-): Promise<{ readonly ca: string; readonly cert: string; readonly key: string }> {
-  const { user, hasUser } = request;
-  const held = old?.tls?.cert === undefined ? undefined : new X509Certificate(old.tls.cert);
+  { request, common, old, pending }: Situation,
+): Promise<PreparedFile> {
+  const { user, path, hasUser } = request;
   const { certificates } = await client.raw.call(certificateList, { user });
   const records = certificates.filter((record) => record.user === user);
-  const isTrusted =
-    held && certificateNames(held).commonName === user && dir.trusted("client").some((ca) => held.verify(ca.publicKey));
-  // Only its record identifies a certificate from a replaced CA.
-  const isRecorded = records.some(({ serialNumber }) => serialNumber === held?.serialNumber);
-  if (old !== undefined && !isTrusted && !isRecorded) throw foreignFile(request);
+  const recordOf = (file: Context): CertificateInfo | undefined => {
+    const held = file.tls?.cert === undefined ? undefined : new X509Certificate(file.tls.cert);
+    const isTrusted =
+      held &&
+      certificateNames(held).commonName === user &&
+      dir.trusted("client").some((ca) => held.verify(ca.publicKey));
+    // Only its record identifies a certificate from a replaced CA.
+    const record = records.find(({ serialNumber }) => serialNumber === held?.serialNumber);
+    if (!isTrusted && record === undefined) throw foreignFile(user, file);
+    return record;
+  };
+  const [, pendingRecord] = [old, pending].map((file) => file && recordOf(file));
+  const isResumed = hasUser && !request.isReissue && pendingRecord !== undefined && isUsable(pendingRecord);
   const ttlMs = hasUser && !context.flags.isSet("ttl") ? latestTtlMsOf(records) : undefined;
   checkCertificateRequest(dir, user, true, ttlMs ?? context.flags.durationMs("ttl"));
-  if (request.path !== undefined) checkWritable(request.path);
-  // A user that was deleted before the cluster could store revocations has left valid certificates.
-  if (!hasUser && records.some(({ isRevoked }) => !isRevoked)) {
-    await revokeAllOf(context, user);
-    context.warn(`Revoked the earlier certificates of ${user}.`);
-  }
-  const { ca, cert, key } = await issueCertificate(context, dir, user, true, ttlMs);
-  return { ca, cert, key };
+  if (path !== undefined) checkWritable(path);
+  const stage = async () => {
+    // A user that was deleted before the cluster could store revocations has left valid certificates.
+    if (!hasUser && records.some(({ isRevoked }) => !isRevoked)) {
+      await revokeAllOf(context, user);
+      context.warn(`Revoked the earlier certificates of ${user}.`);
+    }
+    let text = "";
+    const keep = async (tls: NonNullable<ContextFile["tls"]>): Promise<void> => {
+      text = textOf({ ...common, tls });
+      // Stdout needs no pending file, because each run prints another certificate. A container may be unable to write one.
+      if (path !== undefined) await writePendingFile(request, text);
+    };
+    if (isResumed) await keep(pending!.tls!);
+    else await issueCertificate(context, dir, user, true, ttlMs, keep);
+    return () => deliver(context, request, text);
+  };
+  return { isKept: false, stage };
 }
 
 /** Returns the lifetime of the renewable certificate that was issued or renewed last. */

@@ -1,76 +1,87 @@
-// The permissions that the flags of `app create` stand for, and how they differ from those that applications have.
+// The permissions that a declaration stands for, and how they differ from those that applications have.
 import { shardsPrefix } from "../../../recipes/internal.ts";
 import type { Client, RolePermission } from "../../../sdk/index.ts";
 import { parseServicePrefix } from "../../../sdk/internal/service-prefix.ts";
 import { prefixEnd } from "../../../sdk/internal.ts";
+import { keyText, toWireRange } from "../../../sdk/keys/keys.ts";
 import { GrantedRanges } from "../../../server/core/state/auth/granted-ranges.ts";
 import { type KeyRange, keyRangeOf, startOf } from "../../../server/core/state/key-range.ts";
 import { byteStringFrom } from "../../../server/lib/byte-string.ts";
 import { ignoreCodes } from "../../diagnostics/client-errors.ts";
-import { badArguments } from "../client/command-error.ts";
+import { badArguments, CommandError } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";
-
-export interface Grant {
-  readonly type: RolePermission["type"];
-  readonly key: string;
-  readonly isPrefix: boolean;
-}
+import { type Declaration, type KindName, kindNames, kinds, type Range } from "./uses.ts";
 
 export const rolePrefix = "app:";
 
-const prefix = (type: RolePermission["type"], name: string): Grant => ({ type, key: `${name}/`, isPrefix: true });
-
-/** What each flag for the application's data grants for a name. The source is docs/guide/permissions.md. */
-const needs: { readonly [flag: string]: (name: string) => readonly Grant[] } = {
-  config: (name) => [{ type: "read", key: `${name}/current`, isPrefix: false }, prefix("readwrite", `${name}/reports`)],
-  keys: (name) => [prefix("readwrite", name)],
-  locks: (name) => [prefix("readwrite", name)],
-  values: (name) => [{ type: "readwrite", key: name, isPrefix: false }, prefix("readwrite", name)],
-  "plain-config": (name) => [{ type: "read", key: name, isPrefix: false }, prefix("read", name)],
-  // Not all of `<name>/`, where the tasks may store their data.
-  "calls-shards": (name) => [{ type: "read", key: shardsPrefix(name), isPrefix: true }],
-};
-
-export function checkName(name: string): string {
-  // A trailing slash would grant `name//`, which no recipe uses.
-  if (/^[^\p{Cc}/](\P{Cc}*[^\p{Cc}/])?$/u.test(name)) return name;
-  throw badArguments(`invalid name ${JSON.stringify(name)}: expected a name that neither starts nor ends with a slash`);
+/** Where the names of a declaration lead. Both are key prefixes, and may be empty. */
+export interface Scope {
+  readonly namespace: string;
+  readonly servicePrefix: string;
 }
 
-/** @throws CommandError if a flag for data would grant keys of the registry, which discovery and callers can read. */
-export function grantsOf({ flags, namespace }: CommandContext, name: string): Grant[] {
-  const servicePrefix = parseServicePrefix(flags.string("service-prefix"));
-  const calls = flags.list("calls").map((service) => prefix("read", servicePrefix + checkName(service)));
-  const data = Object.entries(needs).flatMap(([each, grants]) => flags.list(each).map(checkName).flatMap(grants));
-  const inRegistry = data.find(
-    ({ key, isPrefix }) => key.startsWith(servicePrefix) || (isPrefix && servicePrefix.startsWith(key)),
-  );
-  if (servicePrefix !== "" && inRegistry !== undefined) {
+export const scopeOfCommand = ({ flags, namespace }: CommandContext): Scope => ({
+  namespace,
+  servicePrefix: parseServicePrefix(flags.string("service-prefix")),
+});
+
+/** Returns the prefix under which an application registers. */
+export const registrationOf = ({ namespace, servicePrefix }: Scope, name: string): string =>
+  `${namespace}${servicePrefix}${name}/`;
+
+export function permissionOf(range: Range, prefix: string): RolePermission {
+  const { key, rangeEnd } = toWireRange("key" in range ? range.key : range, Buffer.from(range.absolute ? "" : prefix));
+  return { type: range.access, key: keyText(key), keyBytes: key, rangeEndBytes: rangeEnd };
+}
+
+/** A permission that an entry of a declaration needs. */
+export interface Need extends RolePermission {
+  /** Identifies the lock, queue or other object. It is the same in all declarations that name the object. */
+  readonly subject: string;
+}
+
+/** @throws CommandError if a name for data would grant keys of the registry, which discovery and callers can read. */
+export function needsOfName({ namespace, servicePrefix }: Scope, kind: KindName, name: string): Need[] {
+  const { family = kind, needs } = kinds[kind];
+  const isService = family === "service";
+  const permissions = needs(name).map((range) => permissionOf(range, namespace + (isService ? servicePrefix : "")));
+  const registry = permissionOf({ access: "read", prefix: servicePrefix }, namespace);
+  const inRegistry = permissions.find((permission) => overlap(permission, registry));
+  if (!isService && servicePrefix !== "" && inRegistry !== undefined) {
+    const key = inRegistry.key.slice(namespace.length);
     throw badArguments(
-      `failed to grant ${inRegistry.key}: it overlaps with the service registry under ${servicePrefix}; choose another name`,
+      `failed to grant ${key}: it overlaps with the service registry under ${servicePrefix}; choose another name`,
     );
   }
-  const all = [...calls, ...data, prefix("readwrite", servicePrefix + name)];
-  return onePerRange(all).map((grant) => ({ ...grant, key: namespace + grant.key }));
+  return permissions.map((permission) => ({ ...permission, subject: `${family} ${name}` }));
 }
 
-/** A role has one permission per range, so read-write access replaces read access. */
-function onePerRange(grants: readonly Grant[]): Grant[] {
-  const byRange = new Map<string, Grant>();
-  for (const grant of grants) {
-    const range = `${grant.isPrefix} ${grant.key}`;
-    if (byRange.get(range)?.type !== "readwrite") byRange.set(range, grant);
-  }
-  return [...byRange.values()];
+/** Includes the application's own registration. @throws CommandError as {@link needsOfName} does. */
+export function needsOf(scope: Scope, application: string, uses: Declaration): Need[] {
+  const named = kindNames.flatMap((kind) => (uses[kind] ?? []).flatMap((name) => needsOfName(scope, kind, name)));
+  const ranges = (uses.ranges ?? [])
+    .map((range) => permissionOf(range, scope.namespace))
+    .map((permission) => ({ ...permission, subject: `range ${describeKeys(permission)}` }));
+  return [...named, ...ranges, ...needsOfName(scope, "registers", application)];
 }
 
-export function permissionOf({ type, key, isPrefix }: Grant): RolePermission {
-  const keyBytes = Buffer.from(key);
-  return { type, key, keyBytes, rangeEndBytes: isPrefix ? prefixEnd(keyBytes) : new Uint8Array() };
-}
+const rangeIdOf = ({ keyBytes, rangeEndBytes }: RolePermission): string =>
+  [keyBytes, rangeEndBytes].map((bytes) => Buffer.from(bytes).toString("hex")).join();
 
 export const haveSameRange = (a: RolePermission, b: RolePermission): boolean =>
   Buffer.compare(a.keyBytes, b.keyBytes) === 0 && Buffer.compare(a.rangeEndBytes, b.rangeEndBytes) === 0;
+
+export const areEqual = (a: RolePermission, b: RolePermission): boolean => a.type === b.type && haveSameRange(a, b);
+
+/** A role has one permission per range, so different kinds of access to a range add up to read-write access. */
+export function onePerRange(permissions: readonly RolePermission[]): RolePermission[] {
+  const byRange = new Map<string, RolePermission>();
+  for (const permission of permissions) {
+    const { type } = byRange.get(rangeIdOf(permission)) ?? permission;
+    byRange.set(rangeIdOf(permission), { ...permission, type: type === permission.type ? type : "readwrite" });
+  }
+  return [...byRange.values()];
+}
 
 /** Returns a key, a prefix with `*` appended, or an interval. */
 export function describeKeys({ key, keyBytes, rangeEndBytes }: RolePermission): string {
@@ -82,7 +93,14 @@ export function describeKeys({ key, keyBytes, rangeEndBytes }: RolePermission): 
 export interface Application {
   readonly user: string;
   readonly permissions: readonly RolePermission[];
+  /** Set if the running command declares the application. */
+  readonly needs?: readonly Need[];
 }
+
+export const notAnApplication = (action: string, user: string): CommandError =>
+  new CommandError(
+    `failed to ${action} ${user}: it is not an application; see quorate app list, and pass its namespace with --namespace`,
+  );
 
 export async function listApplications({ auth: { roles } }: Client): Promise<Application[]> {
   const applications: Application[] = [];
@@ -115,35 +133,39 @@ function overlap(a: RolePermission, b: RolePermission): boolean {
 const callsShards = (reader: RolePermission, writer: RolePermission): boolean =>
   reader.type === "read" && reader.key === shardsPrefix(writer.key.replace(/\/$/, ""));
 
+const subjectsOf = ({ needs = [] }: Application, permission: RolePermission): string[] =>
+  needs.filter((need) => haveSameRange(need, permission)).map(({ subject }) => subject);
+
 /**
  * Describes the effects of `wanted` that need confirmation: access that the application loses, and new access to keys
- * that it shares with another application, if either may write them. Calling a service or shards is not reported.
+ * that it shares with another application, if either may write them. Calling a service or shards is not reported, and
+ * neither is an object that one file declares for both.
  */
 export function riskyChanges(
-  { flags, namespace }: CommandContext,
+  scope: Scope,
   wanted: Application,
-  applications: readonly Application[],
+  before: readonly RolePermission[],
+  others: readonly Application[],
 ): string[] {
-  const before = applications.find(({ user }) => user === wanted.user)?.permissions ?? [];
   const changes = before
     .filter((permission) => !allows(wanted.permissions, permission))
     .map((permission) => `${wanted.user} loses ${permission.type} access to ${describeKeys(permission)}`);
-  const registry = namespace + parseServicePrefix(flags.string("service-prefix"));
   // Without a service prefix, data and services share the namespace, so only the owner's name tells them apart.
   const resolves = (reader: RolePermission, writer: RolePermission, owner: string): boolean =>
     reader.type === "read" &&
-    owner.startsWith(namespace) &&
-    writer.key === `${registry}${owner.slice(namespace.length)}/`;
-  const conflict = (own: RolePermission, other: RolePermission, otherUser: string): boolean =>
+    owner.startsWith(scope.namespace) &&
+    writer.key === registrationOf(scope, owner.slice(scope.namespace.length));
+  const conflict = (own: RolePermission, other: RolePermission, holder: Application): boolean =>
     overlap(own, other) &&
     (own.type !== "read" || other.type !== "read") &&
-    !resolves(own, other, otherUser) &&
+    !resolves(own, other, holder.user) &&
     !resolves(other, own, wanted.user) &&
     !callsShards(own, other) &&
-    !callsShards(other, own);
+    !callsShards(other, own) &&
+    !subjectsOf(wanted, own).some((subject) => subjectsOf(holder, other).includes(subject));
   for (const added of wanted.permissions.filter((permission) => !allows(before, permission))) {
-    for (const other of applications.filter(({ user }) => user !== wanted.user)) {
-      const shared = other.permissions.find((permission) => conflict(added, permission, other.user));
+    for (const other of others) {
+      const shared = other.permissions.find((permission) => conflict(added, permission, other));
       if (shared === undefined) continue;
       changes.push(
         `${wanted.user} gets ${added.type} access to ${describeKeys(added)}, which overlaps with ${describeKeys(shared)} of ${other.user}`,

@@ -2,7 +2,7 @@
 
 /**
  * etcdctl's exit statuses. `unsupported`: invalid flag value or output format. `interrupted`: the server canceled a
- * watch. Statuses 7 to 9 belong to `config` and `undo`, which etcdctl does not have.
+ * watch. Statuses 7 to 10 belong to `config`, `undo` and `app apply`, which etcdctl does not have.
  */
 export const exitStatus = {
   error: 1,
@@ -14,6 +14,7 @@ export const exitStatus = {
   conflict: 7,
   rolledBack: 8,
   unfinished: 9,
+  differs: 10,
   badArguments: 128,
 } as const;
 
@@ -25,6 +26,19 @@ export class CommandError extends Error {
   constructor(message: string, status: number = exitStatus.error, options?: { readonly cause?: unknown }) {
     super(message, options);
     this.status = status;
+  }
+}
+
+/** Ends a command that can be run again. It is reported with the message and the exit status of its cause. */
+export class UnfinishedError extends Error {
+  override readonly name = "UnfinishedError";
+  /** Whether the command may have made a part of its changes. */
+  readonly hasChanged: boolean;
+
+  /** @param message Without the cause, such as `failed to create shop`. */
+  constructor(message: string, hasChanged: boolean, cause: unknown) {
+    super(message, { cause });
+    this.hasChanged = hasChanged;
   }
 }
 

@@ -8,10 +8,10 @@ import { withTlsFlags } from "../credentials/tls-advice.ts";
 import { withNpxPrefix } from "../npx-prefix.ts";
 import { createPrinter } from "../printers/printer.ts";
 import type { Command } from "./command.ts";
-import { CommandError, exitStatus, SilentExit } from "./command-error.ts";
+import { CommandError, exitStatus, SilentExit, UnfinishedError } from "./command-error.ts";
 import { commandTable } from "./commands-table.ts";
 import { CommandContext } from "./context.ts";
-import { FlagValues } from "./flag-values.ts";
+import { type Environment, FlagValues } from "./flag-values.ts";
 import { globalFlags } from "./global-flags.ts";
 import type { Io } from "./io.ts";
 import { Output } from "./output.ts";
@@ -72,23 +72,46 @@ async function runCommand(
   try {
     await command.run(context);
   } catch (error) {
-    // The SDK reports this as an outage, because it keeps trying until the file is replaced.
-    const revoked = isUnreachable(error) && /client certificate \w+ is revoked/.exec(messageOf(error));
-    if (revoked) {
-      const advice =
-        "Replace it. With managed certificates, run quorate app reissue or quorate cert issue on a member.";
-      throw new CommandError(`the ${revoked[0]}\n${advice}`, exitStatus.badConnection, { cause: error });
-    }
-    if (local === undefined && isUnreachable(error) && !flags.isSet("endpoints") && needsSudo()) {
-      const advice = "The credentials of the member on this machine are readable only by root; use sudo.";
-      throw new CommandError(`${messageOf(error)}\n${advice}`, exitStatus.badConnection, { cause: error });
-    }
-    if ((flags.context ?? local?.["QUORATECTL_ENDPOINTS"]) === undefined || !isUnreachable(error)) throw error;
-    const advice = flags.context
-      ? `The endpoints are those of context ${flags.context.name}; for another cluster, set --context.`
-      : `The endpoints are those in ${pkiDirOf(explicit, io.environment)}; for another cluster, set --endpoints.`;
-    throw new CommandError(`${messageOf(error)}\n${advice}`, exitStatus.badConnection, { cause: error });
+    const explain = (cause: unknown): unknown => withConnectionAdvice(cause, context, explicit, local);
+    if (!(error instanceof UnfinishedError)) throw explain(error);
+    // A command that has got this far had the right endpoints and credentials.
+    const cause = error.hasChanged ? error.cause : explain(error.cause);
+    const remedy = error.hasChanged
+      ? "Some changes may have been made. Run the same command again, in the same directory, to finish them."
+      : `${adviceFor(cause)}Nothing was changed. Run the same command again when the cluster is available.`;
+    throw new CommandError(`${error.message}: ${messageOf(cause)}\n${remedy}`, statusOf(cause), { cause });
   }
+}
+
+/**
+ * Adds to a connection failure where the endpoints and credentials came from. Returns other errors as they are.
+ *
+ * @param explicit The flags without the defaults of a context or of the local member.
+ * @param local The defaults of the local member, if they are used.
+ */
+function withConnectionAdvice(
+  error: unknown,
+  { flags, io }: CommandContext,
+  explicit: FlagValues,
+  local: Environment | undefined,
+): unknown {
+  if (!isUnreachable(error)) return error;
+  const advise = (message: string, advice: string): CommandError =>
+    new CommandError(`${message}\n${advice}`, exitStatus.badConnection, { cause: error });
+  const message = messageOf(error);
+  // The SDK reports this as an outage, because it keeps trying until the file is replaced.
+  const revoked = /client certificate \w+ is revoked/.exec(message);
+  if (revoked) {
+    const advice = "Replace it. With managed certificates, run quorate app reissue or quorate cert issue on a member.";
+    return advise(`the ${revoked[0]}`, advice);
+  }
+  if (local === undefined && !flags.isSet("endpoints") && needsSudo())
+    return advise(message, "The credentials of the member on this machine are readable only by root; use sudo.");
+  if ((flags.context ?? local?.["QUORATECTL_ENDPOINTS"]) === undefined) return error;
+  const advice = flags.context
+    ? `The endpoints are those of context ${flags.context.name}; for another cluster, set --context.`
+    : `The endpoints are those in ${pkiDirOf(explicit, io.environment)}; for another cluster, set --endpoints.`;
+  return advise(message, advice);
 }
 
 function report(thrown: unknown, { errors, environment }: Io): number {

@@ -1,86 +1,137 @@
-// `app create|reissue|revoke|list|delete`: the user, role and credentials of an application, derived from what it does.
+// `app apply|create|export|reissue|revoke|list|delete`: the user, role and credentials of an application, derived from what
+// it uses.
 
+import { resolve } from "node:path";
+import { maxYamlBytes } from "../../../recipes/internal.ts";
 import type { Client, RolePermission } from "../../../sdk/index.ts";
-import { parseServicePrefix } from "../../../sdk/internal/service-prefix.ts";
 import { rpcMethods } from "../../../sdk/internal.ts";
 import { shellQuote } from "../../../server/lib/shell-quote.ts";
 import { ignoreCodes } from "../../diagnostics/client-errors.ts";
-import type { Command } from "../client/command.ts";
-import { badArguments, CommandError } from "../client/command-error.ts";
-import type { CommandContext } from "../client/context.ts";
-import { confirm } from "../client/prompt.ts";
+import { carryOut, confirmChanges, deleteApplication, repeatable, resumable } from "../app/carry-out.ts";
 import {
-  type AppFile,
   fileFlags,
   generatePassword,
   hasManagedCertificates,
-  lacksCertificate,
   outputPathOf,
-  writeAppFile,
+  prepareFile,
+  ttlFlag,
 } from "../app/credentials-file.ts";
+import { documentOf, formatDeclarations, parseDeclarations } from "../app/declaration-file.ts";
+import { differenceOf, differenceText, showPermission } from "../app/difference.ts";
+import { exportDeclarations } from "../app/export.ts";
+import { fileNameOf } from "../app/pending-file.ts";
 import {
-  checkName,
   describeKeys,
-  grantsOf,
-  haveSameRange,
   listApplications,
-  permissionOf,
-  riskyChanges,
+  notAnApplication,
+  registrationOf,
   rolePrefix,
+  scopeOfCommand,
 } from "../app/permissions.ts";
+import { makePlan, type Plan, userOf, type Wanted, wantedOf } from "../app/plan.ts";
+import { connectOutsideNamespace } from "../app/stored-declarations.ts";
+import { declarationOf, type KindName, kindNames, kinds, nameProblem } from "../app/uses.ts";
+import type { Command } from "../client/command.ts";
+import { badArguments, CommandError, exitStatus, SilentExit } from "../client/command-error.ts";
+import type { CommandContext } from "../client/context.ts";
+import { readText } from "../client/read-input.ts";
 import { revocationFlags, revoke } from "../credentials/revocation.ts";
 import { flag } from "../flag.ts";
-import { lines, print, table } from "../printers/report.ts";
+import { isJsonOutput, lines, print, table } from "../printers/report.ts";
 
-/** Whether one name is a parent path of the other. */
-const areNested = (a: string, b: string): boolean => a.startsWith(`${b}/`) || b.startsWith(`${a}/`);
+function checkName(name: string, kind?: KindName): string {
+  const problem = nameProblem(name, kind);
+  if (problem !== undefined) throw badArguments(problem);
+  return name;
+}
 
-/** The namespace is part of the user's name, so that each environment has its own user. */
 function identityOf(context: CommandContext, verb: string) {
   const name = checkName(context.onlyArgument(`app ${verb} takes one name`));
-  const user = `${context.namespace}${name}`;
+  const user = userOf(context, name);
   return { name, user, role: rolePrefix + user };
 }
 
 /** Returns the permissions of an application's role. @throws CommandError if there is no such role. */
 async function requireRole(client: Client, user: string, action: string): Promise<readonly RolePermission[]> {
   const role = await client.auth.roles.get(rolePrefix + user).catch(ignoreCodes("NOT_FOUND"));
-  if (role !== undefined) return role.permissions;
-  throw new CommandError(
-    `failed to ${action} ${user}: it is not an application; see quorate app list, and pass its namespace with --namespace`,
-  );
+  if (role === undefined) throw notAnApplication(action, user);
+  return role.permissions;
 }
 
-/** Asks on a terminal, and otherwise requires --yes. @throws CommandError if the changes are not confirmed. */
-async function confirmChanges(context: CommandContext, changes: readonly string[], remedy: string): Promise<void> {
-  const { flags, io } = context;
-  for (const change of changes) context.warn(`${change}.`);
-  if (changes.length === 0 || flags.boolean("yes")) return;
-  if (io.input.isTTY === true && (await confirm("Continue?", io))) return;
-  throw new CommandError(`failed to change access: it was not confirmed, so nothing was changed; ${remedy}`);
-}
-
-/** Returns the prefix under which an application registers. */
-const registrationOf = ({ flags, namespace }: CommandContext, name: string): string =>
-  `${namespace}${parseServicePrefix(flags.string("service-prefix"))}${name}/`;
-
-/** Whether the flags ask for a new file of an existing application, or may change the service prefix that its file names. */
-function needsNewFile(context: CommandContext, name: string, before: readonly RolePermission[]): boolean {
-  if (context.flags.isSet("output") || context.flags.isSet("ttl")) return true;
-  const keys = new Set(grantsOf(context, name).map(({ key }) => key));
-  const losesRegistration = before.some(
-    ({ type, key }) => type !== "read" && key.endsWith(`/${name}/`) && !keys.has(key),
-  );
-  return losesRegistration || !before.some(({ key }) => key === registrationOf(context, name));
-}
-
-function usageOf(user: string, path: string, { contents }: AppFile): string {
-  const heading =
-    contents === undefined
-      ? `Kept the credentials of ${user}. After a revocation, run \`quorate app reissue\`. Otherwise, set:`
-      : `Give the file to the application ${user}, and set:`;
+function usageOf(user: string, path: string, isKept: boolean): string {
+  const heading = isKept
+    ? `Kept the credentials of ${user}. After a revocation, run \`quorate app reissue\`. Otherwise, set:`
+    : `Give the file to the application ${user}, and set:`;
   return lines([heading, "", `  QUORATECTL_CONTEXT=${shellQuote(path)}`]);
 }
+
+const connectAndPlan = (
+  context: CommandContext,
+  declared: readonly Wanted[],
+  prunes: boolean,
+): Promise<{ readonly client: Client; readonly plan: Plan }> =>
+  repeatable("read the applications", async () => {
+    const client = await connectOutsideNamespace(context);
+    return { client, plan: await makePlan(context, client, declared, prunes) };
+  });
+
+async function readWanted(context: CommandContext): Promise<Wanted[]> {
+  const [source, dir] = [context.flags.string("file"), context.flags.string("output")];
+  if (source === "") throw badArguments("app apply requires a file; set --file");
+  if (dir === "-") throw badArguments("--output must be a directory, because each application gets its own file");
+  const text = await readText(context.io.input, source, maxYamlBytes);
+  return [...parseDeclarations(text, source === "-" ? "stdin" : source)].map(([name, uses]) =>
+    wantedOf(context, name, uses, { path: resolve(dir, fileNameOf(userOf(context, name))), forcesFile: false }),
+  );
+}
+
+const apply: Command = {
+  name: "app apply",
+  summary: "Creates and updates the applications that a file declares",
+  details:
+    "The file is YAML or JSON. It maps `applications` to their names, and each name to lists that are called like the flags of " +
+    "`app create`. Run the command once for each environment, with its --namespace. It shows the difference first, and asks " +
+    "before it takes a permission away, deletes an application, or lets two share keys that the file does not declare for " +
+    "both. A new application gets a file, as with `app create`; the others keep their credentials. After an interruption, " +
+    "run it again.\n\n" +
+    "Example: quorate app apply -f apps.yaml --namespace staging/",
+  flags: [
+    flag.string("file", "File that declares the applications, or - for stdin", "", { short: "f" }),
+    flag.boolean(
+      "dry-run",
+      `Print the difference and write nothing; exit with status ${exitStatus.differs} if there is one`,
+    ),
+    flag.boolean("prune", "Delete the applications that were declared in this namespace and are not in the file"),
+    flag.string("output", "Directory for the credentials of new applications", ".", { short: "o" }),
+    ttlFlag,
+    flag.boolean("yes", "Take permissions away, delete applications and share keys without confirmation"),
+  ],
+  async run(context) {
+    context.expectAtMost(0, "app apply takes no arguments, only --file");
+    const { flags } = context;
+    const { client, plan } = await connectAndPlan(context, await readWanted(context), flags.boolean("prune"));
+    const difference = differenceOf(plan);
+    // The log of a CI job shows the difference too.
+    if (isJsonOutput(context)) context.warn(differenceText(difference).trimEnd());
+    else await context.out.write(differenceText(difference));
+    if (flags.boolean("dry-run")) {
+      for (const risk of plan.risks) context.warn(`Needs confirmation: ${risk}.`);
+      await print(context, { ...difference, isApplied: false }, () => "");
+      if (difference.hasChanges) throw new SilentExit(exitStatus.differs);
+      return;
+    }
+    const files = await carryOut(context, client, plan, "add --yes");
+    const applications = difference.applications.map((entry) =>
+      files.get(entry.user)?.isKept ? { ...entry, context: null } : entry,
+    );
+    const usage = applications.some((entry) => entry.context !== null)
+      ? " Give each new file to its application, and set QUORATECTL_CONTEXT to its path."
+      : "";
+    await print(context, { ...difference, applications, isApplied: true }, () =>
+      lines(difference.hasChanges ? [`Applied.${usage}`] : []),
+    );
+  },
+};
 
 const create: Command = {
   name: "app create",
@@ -90,76 +141,58 @@ const create: Command = {
     "The application may register as <name>. It can use no other keys than the flags name. " +
     "Its credentials go into one file; set QUORATECTL_CONTEXT to its path. With managed certificates, run the command on a " +
     "member: the file then has a new certificate, which the SDK renews. Otherwise it has a password. Running the command again " +
-    "replaces the permissions; earlier credentials stay valid. It asks before it takes a permission away or shares keys with " +
-    "another application. For a new file only, run `app reissue`. For Python, Go and other etcd clients, convert the file " +
-    "with `cert export`.\n\n" +
-    "Example: quorate app create shop --calls billing,search --config releases/shop --values jobs/nightly",
+    "finishes an interrupted run, and replaces the permissions; earlier credentials stay valid. It asks before it takes a " +
+    "permission away or shares keys with another application. To keep the flags in a file, use `app apply`. For new " +
+    "credentials only, run `app reissue`. For Python, Go and other etcd clients, convert the file with `cert export`.\n\n" +
+    "Example: quorate app create shop --calls billing,search --config releases/shop --schedules jobs/nightly",
   flags: [
-    flag.list("calls", "Services that it resolves or calls"),
-    flag.list("calls-shards", "Shards whose owners it finds or calls with watchShards, read-only"),
-    flag.list("config", "Configurations whose releases it loads with releaseSource"),
-    flag.list("plain-config", "Configuration keys or prefixes that clusterSource reads, without the final slash"),
-    flag.list("keys", "Prefixes of the keys that it reads and writes, without the final slash"),
-    flag.list("locks", "Locks, elections, semaphores, queues and topics that it uses, and shards that it runs"),
-    flag.list("values", "Counters, shared values, barriers, schedules and run-once jobs that it uses"),
+    ...kindNames.map((kind) => flag.list(kind, kinds[kind].help)),
     ...fileFlags,
     flag.boolean("yes", "Take permissions away and share keys without confirmation"),
   ],
   async run(context) {
+    const { flags } = context;
     const { name, user, role } = identityOf(context, "create");
-    const grants = grantsOf(context, name);
-    const permissions = grants.map(permissionOf);
+    const uses = declarationOf((kind) => flags.list(kind).map((each) => checkName(each, kind)));
     const path = outputPathOf(context, user);
-    const client = await context.client();
-    const { users, roles } = client.auth;
-    const held = (await users.get(user).catch(ignoreCodes("NOT_FOUND")))?.roles;
-    const applications = await listApplications(client);
-    const before = applications.find((each) => each.user === user)?.permissions;
-    // An earlier run that was interrupted leaves the role, and a user that does not have it yet.
-    const wasInterrupted = held?.length === 0 && before !== undefined;
-    if (held !== undefined && !held.includes(role) && !wasInterrupted) {
-      throw new CommandError(`failed to create ${user}: a user of that name exists, and is not an application`);
-    }
-    const nested = applications.find((other) => areNested(user, other.user));
-    if (nested !== undefined && before === undefined) {
-      throw new CommandError(
-        `failed to create ${user}: its name is nested with that of ${nested.user}, so their keys may overlap; choose another name`,
-      );
-    }
-    const remedy = before === undefined ? "add --yes" : "add --yes, or run `quorate app reissue` for a new file only";
-    await confirmChanges(context, riskyChanges(context, { user, permissions }, applications), remedy);
-    // A certificate that nobody uses would be reported before it expires, and a new password would lock the application out.
-    const keepsFiles =
-      held?.includes(role) && !needsNewFile(context, name, before ?? []) && !(await lacksCertificate(client, user));
-    // The file comes first, so that an interrupted run cannot leave a user whose password is lost.
-    const file = keepsFiles
-      ? undefined
-      : await writeAppFile(context, client, { user, path, hasUser: held !== undefined });
-    if (before === undefined) await roles.add(role);
-    // Grant before revoking, so that a running application never lacks a permission that it keeps.
-    for (const { type, key, isPrefix } of grants)
-      await roles.grantPermission(role, type, isPrefix ? { prefix: key } : key);
-    for (const old of before ?? []) {
-      if (permissions.some((permission) => haveSameRange(permission, old))) continue;
-      const request = { role, key: old.keyBytes, rangeEnd: old.rangeEndBytes };
-      await client.raw.call(rpcMethods.auth.roleRevokePermission, request);
-    }
-    if (held === undefined) await users.add(user, file?.newPassword);
-    await users.grantRole(user, role);
-    if (!(await client.auth.status()).isEnabled)
-      context.warn("Auth is disabled, so the permissions have no effect yet.");
+    const wanted = wantedOf(context, name, uses, { path, forcesFile: flags.isSet("output") || flags.isSet("ttl") });
+    const { client, plan } = await connectAndPlan(context, [wanted], false);
+    const remedy = plan.changes[0]!.addsRole
+      ? "add --yes"
+      : "add --yes, or run `quorate app reissue` for a new file only";
+    const file = (await carryOut(context, client, plan, remedy)).get(user);
     if (path === undefined) return;
-    const rows = permissions.map((permission) => [permission.type, describeKeys(permission)]);
-    const isFileKept = file?.contents === undefined;
-    const usage =
-      file === undefined
-        ? lines([
-            `Kept the credentials of ${user}. For a new file, or after a revocation, run \`quorate app reissue\`.`,
-          ])
-        : usageOf(user, path, file);
-    await print(context, { user, role, permissions: grants, context: file ? path : null, isFileKept }, () =>
+    const rows = wanted.permissions.map((permission) => [permission.type, describeKeys(permission)]);
+    const permissions = wanted.permissions.map(({ type, key, rangeEndBytes }) => ({
+      type,
+      key,
+      isPrefix: rangeEndBytes.length > 0,
+    }));
+    const isFileKept = file?.isKept ?? true;
+    const hasFile = !isFileKept || plan.changes[0]!.file?.isRequired === true;
+    const usage = hasFile
+      ? usageOf(user, path, isFileKept)
+      : lines([`Kept the credentials of ${user}. For a new file, or after a revocation, run \`quorate app reissue\`.`]);
+    await print(context, { user, role, permissions, context: hasFile ? path : null, isFileKept }, () =>
       [table(["Permission", "Keys"], rows), usage].join("\n"),
     );
+  },
+};
+
+const exportFile: Command = {
+  name: "app export",
+  usage: "[name...]",
+  summary: "Prints the applications in the namespace as a file for `app apply`",
+  details:
+    "It prints YAML, or JSON with -w json. A permission that no stored declaration explains is printed as a range, such " +
+    "as one that was granted by hand.\n\n" +
+    "Example: quorate app export --namespace staging/ > apps.yaml",
+  async run(context) {
+    const names = context.args.map((name) => checkName(name));
+    const declarations = await exportDeclarations(context, await connectOutsideNamespace(context), names);
+    // Unlike a report, a file is YAML in a pipe too.
+    if (context.format === "json") await print(context, documentOf(declarations), () => "");
+    else await context.out.write(formatDeclarations(declarations));
   },
 };
 
@@ -181,7 +214,7 @@ const reissue: Command = {
     if ((await client.auth.users.get(user).catch(ignoreCodes("NOT_FOUND"))) === undefined)
       throw new CommandError(`failed to ${action} ${user}: its user does not exist; run quorate app create`);
     // The file names the namespace and the service prefix. With others than the role's, it would not work.
-    const registration = registrationOf(context, name);
+    const registration = registrationOf(scopeOfCommand(context), name);
     if (!flags.isSet("service-prefix") && !permissions.some(({ key }) => key === registration)) {
       const hasNoPrefix = permissions.some(({ key }) => key === `${user}/`);
       const prefixFlag = hasNoPrefix ? "--service-prefix (probably none)" : "--service-prefix";
@@ -189,14 +222,19 @@ const reissue: Command = {
         `failed to ${action} ${user}: its role does not grant ${registration}; set the --namespace and ${prefixFlag} that it was created with`,
       );
     }
-    const lockout = `${user} gets a new password, so its earlier files stop working`;
-    const confirmNewPassword = () => confirmChanges(context, [lockout], "add --yes");
-    const file = await writeAppFile(context, client, { user, path, hasUser: true, confirmNewPassword });
-    if (file.newPassword !== undefined) await client.auth.users.changePassword(user, file.newPassword);
+    const request = { user, path, hasUser: true, hasRole: true, isRequired: true, isReissue: true } as const;
+    const file = await prepareFile(context, client, request);
+    if (file.newPassword !== undefined)
+      await confirmChanges(context, [`${user} gets a new password, so its earlier files stop working`], "add --yes");
+    await resumable(`${action} ${user}`, async () => {
+      const deliver = await file.stage();
+      if (file.newPassword !== undefined) await client.auth.users.changePassword(user, file.newPassword);
+      await deliver();
+    });
     if (path === undefined) return;
     const revocation = `Earlier files stay valid. To revoke them, run \`quorate app revoke\` with --keep ${shellQuote(path)}.`;
     const advice = file.newPassword === undefined ? lines(["", revocation]) : "";
-    await print(context, { user, context: path }, () => usageOf(user, path, file) + advice);
+    await print(context, { user, context: path }, () => usageOf(user, path, false) + advice);
   },
 };
 
@@ -259,7 +297,7 @@ const list: Command = {
       .map(({ user, permissions }) => ({
         user,
         role: rolePrefix + user,
-        permissions: permissions.map((permission) => ({ type: permission.type, keys: describeKeys(permission) })),
+        permissions: permissions.map(showPermission),
       }));
     const rows = entries.flatMap(({ user, permissions }) =>
       permissions.length === 0 ? [[user, "", ""]] : permissions.map(({ type, keys }) => [user, type, keys]),
@@ -275,14 +313,13 @@ const remove: Command = {
   details: "Its keys stay. Its files remain invalid if you create an application of the same name.",
   async run(context) {
     const { user, role } = identityOf(context, "delete");
-    const client = await context.client();
+    const client = await connectOutsideNamespace(context);
     await requireRole(client, user, "delete");
-    await client.auth.users.delete(user).catch(ignoreCodes("NOT_FOUND"));
-    await client.auth.roles.delete(role);
+    await deleteApplication(client, { user, hasRole: true });
     await print(context, { user, role, isDeleted: true }, () =>
       lines([`Deleted the user ${user} and the role ${role}`]),
     );
   },
 };
 
-export const commands: readonly Command[] = [create, reissue, revokeFiles, list, remove];
+export const commands: readonly Command[] = [apply, create, exportFile, reissue, revokeFiles, list, remove];

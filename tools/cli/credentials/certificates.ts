@@ -58,6 +58,8 @@ export function checkCertificateRequest(dir: PkiDir, user: string, isRenewable: 
 /**
  * Signs a client certificate, by default for the lifetime in --ttl, and records it in the directory's cluster. A failure to record
  * it is only a warning, because certificates must be obtainable while the cluster is down.
+ *
+ * @param keep Saves the certificate before it is recorded, so that the cluster never counts on one that was lost.
  */
 export async function issueCertificate(
   context: CommandContext,
@@ -65,6 +67,7 @@ export async function issueCertificate(
   user: string,
   isRenewable: boolean,
   ttlMs = context.flags.durationMs("ttl"),
+  keep?: (tls: { readonly ca: string; readonly cert: string; readonly key: string }) => Promise<void>,
 ) {
   checkCertificateRequest(dir, user, isRenewable, ttlMs);
   // Renew a CA that is not yet valid first: the client gets a copy of it and would keep that.
@@ -86,19 +89,15 @@ export async function issueCertificate(
   const cert = await signLeaf(authority, publicKey, { unit, commonName: user, hosts: [], ttlMs, firstIssuedMs }, nowMs);
   const certificate = new X509Certificate(cert);
   const { serialNumber } = certificate;
+  const tls = { ca: dir.trusted("client").join(""), cert, key: keyPem(privateKey) };
+  await keep?.(tls);
   if (client !== undefined && known !== undefined) {
     const expiresMs = BigInt(expiryMsOf(certificate));
     const caIds = [...new Set([authority.certificate, ...dir.trusted("client")].map(caIdOf))];
     const record = { user, serialNumber, expiresMs, isRenewable, keyId: keyIdOf(certificate), caIds };
     await client.raw.call(certificateRecord, record, context.callOptions).catch(warn);
   }
-  return {
-    ca: dir.trusted("client").join(""),
-    cert,
-    key: keyPem(privateKey),
-    serialNumber,
-    expires: expiryOf(certificate),
-  };
+  return { ...tls, serialNumber, expires: expiryOf(certificate) };
 }
 
 /** Makes snapshots contain the CAs of the PKI directory at `path`, and returns the new key that decrypts them. */
