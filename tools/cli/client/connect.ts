@@ -71,6 +71,12 @@ function readTimes(flags: FlagValues) {
   } as const;
 }
 
+/** Adds the flag to the SDK's message about a wait for a connection, if that wait was the dial timeout. */
+export const withDialFlag = (message: string, flags: FlagValues): string =>
+  message.replace(/could be reached within (\d+) ms(?=:)/g, (text, waitedMs: string) =>
+    Number(waitedMs) === Math.round(flags.durationMs("dial-timeout")) ? `${text} (--dial-timeout)` : text,
+  );
+
 /**
  * Connects to `endpoints`. An endpoint without a scheme uses TLS if a TLS flag is set or --insecure-transport is false.
  */

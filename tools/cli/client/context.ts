@@ -7,7 +7,14 @@ import type { Done, Printable, PrintableKind } from "../printers/printable.ts";
 import type { Printer } from "../printers/printer.ts";
 import type { CommandTable } from "./command-description.ts";
 import { badArguments } from "./command-error.ts";
-import { connectTo, connectToContext, connectToDestination, findEndpoints, readClientOptions } from "./connect.ts";
+import {
+  connectTo,
+  connectToContext,
+  connectToDestination,
+  findEndpoints,
+  readClientOptions,
+  withDialFlag,
+} from "./connect.ts";
 import type { FlagValues } from "./flag-values.ts";
 import type { Io } from "./io.ts";
 import type { Output } from "./output.ts";
@@ -90,7 +97,7 @@ export class CommandContext implements AsyncDisposable {
 
   /** Writes a message to stderr, with control characters escaped. It may have several lines. */
   warn(message: string): void {
-    this.io.errors.write(`${escapeControlsInLines(message)}\n`);
+    this.io.errors.write(`${escapeControlsInLines(withDialFlag(message, this.flags))}\n`);
   }
 
   /** Returns the shared client for all endpoints. */

@@ -10,6 +10,7 @@ import { createPrinter } from "../printers/printer.ts";
 import type { Command } from "./command.ts";
 import { CommandError, exitStatus, SilentExit, UnfinishedError } from "./command-error.ts";
 import { commandTable } from "./commands-table.ts";
+import { withDialFlag } from "./connect.ts";
 import { CommandContext } from "./context.ts";
 import { type Environment, FlagValues } from "./flag-values.ts";
 import { globalFlags } from "./global-flags.ts";
@@ -73,14 +74,23 @@ async function runCommand(
     await command.run(context);
   } catch (error) {
     const explain = (cause: unknown): unknown => withConnectionAdvice(cause, context, explicit, local);
-    if (!(error instanceof UnfinishedError)) throw explain(error);
-    // A command that has got this far had the right endpoints and credentials.
-    const cause = error.hasChanged ? error.cause : explain(error.cause);
-    const remedy = error.hasChanged
-      ? "Some changes may have been made. Run the same command again, in the same directory, to finish them."
-      : `${adviceFor(cause)}Nothing was changed. Run the same command again when the cluster is available.`;
-    throw new CommandError(`${error.message}: ${messageOf(cause)}\n${remedy}`, statusOf(cause), { cause });
+    const failure = error instanceof UnfinishedError ? withRemedy(error, explain) : explain(error);
+    if (failure instanceof CommandError || failure instanceof QuorateError)
+      failure.message = withDialFlag(failure.message, flags);
+    throw failure;
   }
+}
+
+function withRemedy(
+  { message, hasChanged, cause }: UnfinishedError,
+  explain: (cause: unknown) => unknown,
+): CommandError {
+  // A command that has begun its changes had the right endpoints and credentials.
+  const explained = hasChanged ? cause : explain(cause);
+  const remedy = hasChanged
+    ? "Some changes may have been made. Run the same command again, in the same directory, to finish them."
+    : `${adviceFor(explained)}Nothing was changed. Run the same command again when the cluster is available.`;
+  return new CommandError(`${message}: ${messageOf(explained)}\n${remedy}`, statusOf(explained), { cause });
 }
 
 /**
@@ -95,7 +105,7 @@ function withConnectionAdvice(
   explicit: FlagValues,
   local: Environment | undefined,
 ): unknown {
-  if (!isUnreachable(error)) return error;
+  if (!isUnreachable(error) || isLeaderless(error)) return error;
   const advise = (message: string, advice: string): CommandError =>
     new CommandError(`${message}\n${advice}`, exitStatus.badConnection, { cause: error });
   const message = messageOf(error);
@@ -141,7 +151,7 @@ function adviceFor(error: unknown): string {
   // The first line is etcdctl's. The SDK knows which permissions the request needs.
   const required = error instanceof AuthError ? error.requiredPermissions : undefined;
   if (required !== undefined) return `The request needs ${required}.\n`;
-  if (error instanceof CommandError || !isUnreachable(error)) return "";
+  if (error instanceof CommandError || !isUnreachable(error) || isLeaderless(error)) return "";
   // A certificate error means that a member was reached.
   if (messageOf(error).includes("certificate")) return "";
   return "To start a member, run quorate; to connect to a different address, set --endpoints.\n";
@@ -169,3 +179,6 @@ function isUnreachable(error: unknown): boolean {
   if (!(error instanceof QuorateError) || error.cause === undefined) return false;
   return error.code === "UNAVAILABLE" || (error.code === "TIMEOUT" && error.grpcStatus === grpcStatus.unavailable);
 }
+
+/** The endpoints are right in that case, and the SDK's message has the remedy. */
+const isLeaderless = (error: unknown): boolean => messageOf(error).includes(" has no leader, ");

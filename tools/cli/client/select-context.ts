@@ -119,6 +119,10 @@ export function resolveNamespace(command: string, flags: FlagValues): string {
   if (command.startsWith("context ")) return "";
   if (scope === "local" && isGiven("context"))
     throw badArguments(`${command} does not use a context; remove --context`);
+  if (scope === "overview") {
+    if (isGiven("namespace")) checkNamespace(flags.string("namespace"));
+    return "";
+  }
   if (scope === "local" || scope === "cluster") {
     if (isGiven("namespace")) throw badArguments(`${command} does not act within a namespace; remove --namespace`);
     return "";
@@ -131,13 +135,18 @@ export function resolveNamespace(command: string, flags: FlagValues): string {
   );
 }
 
-/** Returns the line that tells where a destructive command acts; undefined if no context or namespace is involved. */
+/**
+ * Returns the line that tells where a destructive command acts, or that a report is not limited to the namespace; undefined
+ * if no context or namespace is involved.
+ */
 export function targetNotice(
   command: string,
   flags: FlagValues,
   { context, bypass }: Selection,
   namespace: string,
 ): string | undefined {
+  if (scopeOf(command) === "overview" && flags.string("namespace") !== "")
+    return `${command} covers the whole cluster, not only the namespace ${flags.string("namespace")}.`;
   if (scopeOf(command) === "local" || !isDestructive(command)) return undefined;
   const where = namespace === "" ? "whole cluster" : `namespace ${namespace}`;
   if (context !== undefined) return `Context: ${context.name} (${flags.list("endpoints").join()}; ${where})`;

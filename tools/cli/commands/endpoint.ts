@@ -5,6 +5,7 @@ import { rpcMethods } from "../../../sdk/internal.ts";
 import { hasCode, ignoreCodes } from "../../diagnostics/client-errors.ts";
 import type { Command } from "../client/command.ts";
 import { CommandError, exitStatus, SilentExit } from "../client/command-error.ts";
+import { withDialFlag } from "../client/connect.ts";
 import type { CommandContext } from "../client/context.ts";
 import { flag } from "../flag.ts";
 import type { EndpointHash, EndpointHealth, EndpointStatus } from "../printers/printable.ts";
@@ -102,7 +103,7 @@ async function healthOf(context: CommandContext, endpoint: string): Promise<Endp
     return unhealthy(`Active Alarm(s): ${alarms.map(({ alarm }) => `${alarm} `).join("")}`);
   } catch (error) {
     if (hasCode(error, "UNIMPLEMENTED")) return { endpoint, isHealthy: true, tookNanoseconds: took(), error: "" };
-    return unhealthy(messageOf(error));
+    return unhealthy(withDialFlag(messageOf(error), context.flags));
   }
 }
 

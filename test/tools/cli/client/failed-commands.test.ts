@@ -88,6 +88,7 @@ const samples: { readonly [command: string]: Sample | readonly Sample[] } = {
   "downgrade cancel": { args: "", prepare: ["?downgrade enable 3.5"], mayNotChange: true },
   "check perf": { args: "--duration=1ms --prefix=p$N/", mayNotChange: true },
   "check datascale": { args: "--keys=1 --prefix=p$N/", mayNotChange: true },
+  "app apply": { args: "--file=-", input: "applications: { a$N: { locks: [l$N] } }" },
   "app create": [{ args: "a$N" }, { args: "a$N", prepare: ["cert issue a$N"] }],
   "app reissue": { args: "a$N", prepare: app },
   "app revoke": { args: "a$N", prepare: app },

@@ -79,13 +79,13 @@ for (const target of targets()) {
       assert.deepEqual(await keysOf("l/"), []);
     });
 
-    test("commands that cover the whole cluster fail in it", async () => {
+    test("commands that change or copy the whole cluster fail in it", async () => {
       const grant = "role grant-permission r readwrite  --prefix";
       for (const line of [
         "compaction 1",
         "snapshot save x",
-        "lease list",
-        "quota list",
+        "quota export",
+        "quota set a --max-keys=1",
         grant,
         "check perf --auto-compact",
       ]) {
@@ -93,9 +93,26 @@ for (const target of targets()) {
         assert.notEqual(status, 0, line);
         assert.match(stderr, /add --namespace=""/, line);
       }
-      await must("n/", ["lease", "list", "--namespace="]);
-      await must("n/", ["member", "list"]);
-      assert.match((await run("", ["member", "list", "--namespace=n/"])).stderr, /does not act within a namespace/);
+      for (const line of ["defrag", "user add u:pw", "alarm disarm", "member remove 1"]) {
+        const { stderr } = await run("", [...line.split(" "), "--namespace=n/"]);
+        assert.match(stderr, /does not act within a namespace/, line);
+      }
+    });
+
+    test("commands that report on the whole cluster accept it, and say that it does not limit them", async () => {
+      const { id } = await root.lease.grant({ ttl: "60s" });
+      await root.kv.put("elsewhere", "", { leaseId: id });
+      const lists = ["alarm", "lease", "member", "role", "user"].map((noun) => `${noun} list`);
+      const own = target.name === "quorate" ? ["quota list", "rate-limit list"] : [];
+      for (const line of ["doctor", "endpoint status", "auth status", ...lists, ...own]) {
+        const args = line.split(" ");
+        const notice = `${line} covers the whole cluster, not only the namespace n/.\n`;
+        for (const { stderr } of [await run("n/", args), await run("", [...args, "--namespace=n/"])])
+          assert.equal(stderr, notice);
+        assert.equal((await run("", args)).stderr, "", line);
+      }
+      assert.match(await must("n/", ["lease", "list"]), new RegExp(id.toString(16)));
+      assert.match((await run("", ["doctor", "--namespace=n"])).stderr, /must end with a slash/);
     });
 
     test("lock and its program share it, and so does watch", async () => {

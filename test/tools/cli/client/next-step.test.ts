@@ -22,6 +22,24 @@ test("a connection failure suggests starting a member or setting --endpoints", a
   assert.match(stderr, /\nTo start a member, run npx quorate; /);
 });
 
+test("a dial timeout names its flag", async () => {
+  const [port] = await freePorts(1);
+  const flags = [`--endpoints=127.0.0.1:${port}`, "--dial-timeout=100ms"];
+  const lines = [
+    "get a",
+    "endpoint status",
+    "endpoint health",
+    "defrag",
+    "config list",
+    "explain lock a",
+    "app create a",
+  ];
+  for (const line of lines) {
+    const { stdout, stderr } = await runInProcess([...flags, ...line.split(" ")]);
+    assert.match(`${stdout}${stderr}`, /within 100 ms \(--dial-timeout\): /, line);
+  }
+});
+
 test("a member that disappears is a connection failure, also if the command timeout ends the wait", async (t) => {
   await using server = await startTestServer();
   const relay = createServer((socket) => {
