@@ -1,4 +1,5 @@
 import { abuseMutants } from "./abuse.ts";
+import { appMutants } from "./apps.ts";
 import { discoveryMutants } from "./discovery.ts";
 import { copyMutants, membershipMutants } from "./membership.ts";
 import type { Mutant } from "./mutant.ts";
@@ -19,6 +20,7 @@ import { watchMutants } from "./watch.ts";
 
 export const allMutants: readonly Mutant[] = [
   ...abuseMutants,
+  ...appMutants,
   ...walMutants,
   ...discoveryMutants,
   ...membershipMutants,

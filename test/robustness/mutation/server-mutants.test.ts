@@ -4,6 +4,7 @@ import { spawnSync } from "node:child_process";
 import { copyFileSync, mkdirSync } from "node:fs";
 import { test } from "node:test";
 import { isLongRun } from "../../support/iterations.ts";
+import { appMutants } from "./apps.ts";
 import { mutateEach } from "./mutate.ts";
 import { moveMutants, pkiMutants, renewalMutants } from "./pki.ts";
 import { startMutants } from "./start.ts";
@@ -88,6 +89,7 @@ const killers: readonly (readonly [mutant: string, file: string, test: string])[
   ["restore/forced-unverified", "server/backup/force-fence", "a store with a bad row"],
   ["restore/forced-without-data", "server/backup/force-fence", "data that does not list the member"],
   ["restore/forced-changes-lineage", "server/backup/force-fence", "the lineage continues"],
+  ...appMutants.map(({ name, killedBy: [file, title] }) => [name, `tools/cli/app/${file}`, title] as const),
   ...startMutants.map(({ name, killedBy: [file, title] }) => [name, `server/lifecycle/${file}`, title] as const),
   ...renewalMutants.map(({ name }) => [name, "server/pki/applications", "a member renews only a current"] as const),
   // Each of these runs a cluster.

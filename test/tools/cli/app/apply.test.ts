@@ -1,0 +1,167 @@
+// `app apply` and `app export`: environments, confirmations, the stored declaration, and roles that were edited by hand.
+import assert from "node:assert/strict";
+import { copyFileSync, existsSync, readdirSync, readFileSync, statSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { test } from "node:test";
+import { type AppCluster, appClusters, connectWith } from "./app-cluster.ts";
+
+const shop = `applications:
+  api: { calls: [billing], queues: [mails], config: [config/shop] }
+  worker: { queues: [mails], schedules: [jobs/nightly], config: [config/shop] }
+`;
+
+/** The cluster of the running test. */
+let cluster: AppCluster;
+const clusters = appClusters();
+
+function testEach(title: string, body: () => Promise<void>): void {
+  for (const [kind, getCluster] of clusters) {
+    test(`${kind}: ${title}`, async () => {
+      cluster = await getCluster();
+      await body();
+    });
+  }
+}
+
+const apply = (namespace: string, file: string, flags = "") =>
+  cluster.run(`app apply -f - --namespace=${namespace} --output=${cluster.dir} ${flags}`.trim(), file);
+async function mustApply(namespace: string, file: string, flags = ""): Promise<void> {
+  const { status, stderr } = await apply(namespace, file, flags);
+  assert.equal(status, 0, stderr);
+}
+const exported = async (namespace: string) =>
+  JSON.parse(await cluster.must(`app export --namespace=${namespace} -w json`)).applications;
+const fileOf = (name: string): string => join(cluster.dir, `${name}.context.json`);
+/** Changes whenever a user, a role, a key or a file does. */
+async function stateOf(): Promise<unknown> {
+  const { header, revision } = await cluster.root.auth.status();
+  const files = readdirSync(cluster.dir).map((name) => readFileSync(join(cluster.dir, name), "utf8"));
+  return [header.revision, revision, files];
+}
+async function assertUnchanged(status: number, message: RegExp, ...args: Parameters<typeof apply>): Promise<void> {
+  const before = await stateOf();
+  const result = await apply(...args);
+  assert.match(result.stderr, message);
+  assert.deepEqual([result.status, await stateOf()], [status, before]);
+}
+
+testEach("one file provisions two environments, and applying it again changes nothing", async () => {
+  await assertUnchanged(
+    10,
+    /create staging\/api\n {2}\+ read staging\/services\/billing\/\*/,
+    "staging/",
+    shop,
+    "--dry-run",
+  );
+  for (const namespace of ["staging/", "production/"]) await mustApply(namespace, shop);
+  for (const flags of ["", "--dry-run", "--prune"]) await assertUnchanged(0, /No changes/, "staging/", shop, flags);
+  if (process.platform !== "win32") assert.equal(statSync(fileOf("staging-api")).mode & 0o777, 0o600);
+  await using api = await connectWith(fileOf("staging-api"));
+  await api.kv.put("mails/a", "");
+  await using outside = api.clone({ namespace: "" });
+  for (const key of ["production/mails/a", ".quorate/apps/staging/api"])
+    await assert.rejects(outside.kv.get(key), { code: "PERMISSION_DENIED" });
+  assert.deepEqual(await exported("production/"), {
+    api: { calls: ["billing"], config: ["config/shop"], queues: ["mails"] },
+    worker: { config: ["config/shop"], schedules: ["jobs/nightly"], queues: ["mails"] },
+  });
+  await assertUnchanged(0, /No changes/, "staging/", await cluster.must("app export --namespace=production/"));
+});
+
+testEach("nothing is taken away, shared by accident or deleted without a confirmation", async () => {
+  await mustApply("c/", shop);
+  const narrower = shop.replace("calls: [billing], ", "");
+  await assertUnchanged(1, /c\/api loses read access to c\/services\/billing.*--yes/s, "c/", narrower);
+  const clash = `${shop}  other: { locks: [mails] }`;
+  await assertUnchanged(1, /c\/other gets readwrite access to c\/mails\/\*, which overlaps/, "c/", clash);
+  const onlyApi = shop.replace(/ {2}worker.*\n/, "");
+  await assertUnchanged(0, /Not in the file, and kept: c\/worker\n/, "c/", onlyApi);
+  await assertUnchanged(1, /c\/worker is deleted.*--yes/s, "c/", onlyApi, "--prune");
+  await assertUnchanged(10, /delete c\/worker/, "c/", onlyApi, "--prune --dry-run --yes");
+  // The applications of another namespace are not this file's, although their names start with its namespace.
+  await assertUnchanged(0, /No changes/, "", "applications: {}", "--prune --yes");
+  await mustApply("c/", onlyApi, "--prune --yes");
+  assert.deepEqual(Object.keys(await exported("c/")), ["api"]);
+  assert.equal(await cluster.root.kv.get(".quorate/apps/c/worker"), undefined);
+});
+
+testEach("a mistake in one application is found before another is created", async () => {
+  writeFileSync(fileOf("m-second"), '{"version":1,"endpoints":["127.0.0.1:1"]}');
+  await cluster.must("user add m/taken:pw");
+  for (const [second, status, message] of [
+    ["second: {}", 1, /is not the file of m\/second/],
+    ["taken: {}", 1, /a user of that name exists/],
+    ["first-a/b: {}", 1, /is nested with/],
+    ["first/a: {}", 1, /is also the file of m\/first-a/],
+    ["b: { keys: [services] }", 128, /overlaps with the service registry/],
+  ] as const)
+    await assertUnchanged(status, message, "m/", `applications: { first-a: {}, ${second} }`);
+});
+
+testEach(
+  "a role that was edited by hand is exported as it is, and apply restores it after a confirmation",
+  async () => {
+    const file = "applications: { api: { locks: [a], counters: [b] } }";
+    await mustApply("h/", file);
+    const { roles } = cluster.root.auth;
+    await roles.grantPermission("app:h/api", "read", { prefix: "shared/" });
+    for (const keys of ["h/b", { prefix: "h/services/api/" }]) await roles.revokePermission("app:h/api", keys);
+    const { stdout, stderr } = await cluster.run("app export --namespace=h/ -w json");
+    assert.match(stderr, /adds a permission.*has changed since it was declared/s);
+    const ranges = [
+      { access: "readwrite", prefix: "b/" },
+      { access: "read", prefix: "shared/", absolute: true },
+    ];
+    assert.deepEqual(JSON.parse(stdout.toString()).applications, { api: { locks: ["a"], ranges } });
+    await assertUnchanged(1, /\+ readwrite h\/b\n.*loses read access to shared\/\*/s, "h/", file);
+    const credentials = readFileSync(fileOf("h-api"), "utf8");
+    await mustApply("h/", file, "--yes");
+    assert.deepEqual(await exported("h/"), { api: { locks: ["a"], counters: ["b"] } });
+    assert.equal(readFileSync(fileOf("h-api"), "utf8"), credentials);
+  },
+);
+
+testEach("a stored declaration grants nothing, and without one an application is exported as ranges", async () => {
+  await cluster.must(`app create api --namespace=r/ --queues=mails --output=${fileOf("r-api")}`);
+  const { kv, auth } = cluster.root;
+  const key = ".quorate/apps/r/api";
+  const stored = { version: 1, namespace: "r/", servicePrefix: "services/", uses: { queues: ["mails"] } };
+  assert.deepEqual(JSON.parse((await kv.get(key))!.value), stored);
+  const mails = { access: "readwrite", prefix: "mails/" };
+  for (const value of [{ ...stored, uses: { keys: ["secrets"] } }, { ...stored, version: 2 }, "{"]) {
+    await kv.put(key, typeof value === "string" ? value : JSON.stringify(value));
+    assert.deepEqual(await exported("r/"), { api: { ranges: [mails] } });
+  }
+  await kv.delete(key);
+  await auth.roles.grantPermission("app:r/api", "write", { from: "r/n", to: "r/p" });
+  await auth.roles.grantPermission("app:r/api", "read", "r/one");
+  await auth.roles.grantPermission("app:r/api", "read", { from: "z" });
+  const ranges = [
+    mails,
+    { access: "write", from: "n", to: "p" },
+    { access: "read", key: "one" },
+    { access: "read", from: "z", absolute: true },
+  ];
+  assert.deepEqual(await exported("r/"), { api: { ranges } });
+  const listed = await cluster.must("app list --namespace=r/");
+  await assertUnchanged(0, /Not in the file, and kept: r\/api/, "r/", "applications: {}", "--prune --yes");
+  await mustApply("r/", await cluster.must("app export --namespace=r/"));
+  assert.equal(await cluster.must("app list --namespace=r/"), listed);
+  await cluster.must("app delete api --namespace=r/");
+  assert.equal(await kv.get(key), undefined);
+});
+
+testEach("a pending file does not bring back revoked credentials", async () => {
+  const file = "applications: { api: {} }";
+  await mustApply("p/", file);
+  const leaked = readFileSync(fileOf("p-api"), "utf8");
+  await cluster.must("app revoke api --namespace=p/");
+  await cluster.must(`app reissue api --namespace=p/ --output=${fileOf("p-api")} --yes`);
+  copyFileSync(fileOf("p-api"), fileOf("p-deployed"));
+  writeFileSync(`${fileOf("p-api")}.pending`, leaked);
+  await mustApply("p/", file);
+  assert.equal(existsSync(`${fileOf("p-api")}.pending`), false);
+  assert.notEqual(readFileSync(fileOf("p-api"), "utf8"), leaked);
+  await using deployed = await connectWith(fileOf("p-deployed"));
+  await deployed.kv.put("services/api/a", "");
+});
