@@ -1,7 +1,7 @@
 // `doctor`: checks every member of a cluster and reports problems, warnings and suggested fixes.
 
 import { type Client, QuorateError } from "../../../sdk/index.ts";
-import { runDoctor } from "../../diagnostics/index.ts";
+import { type Finding, runDoctor } from "../../diagnostics/index.ts";
 import type { Command } from "../client/command.ts";
 import { SilentExit } from "../client/command-error.ts";
 import { readTls } from "../client/connect.ts";
@@ -27,6 +27,9 @@ function hasRootRole(client: Client, timeout: number): Promise<boolean | undefin
   );
 }
 
+const isTimeout = ({ code, values }: Finding): boolean =>
+  code === "member.unresponsive" || String(values["reason"]).includes("timed out");
+
 async function run(context: CommandContext): Promise<void> {
   context.expectAtMost(0, "doctor takes no arguments");
   const { flags } = context;
@@ -39,5 +42,6 @@ async function run(context: CommandContext): Promise<void> {
     : undefined;
   const findings = withFlags(context, found, isRoot);
   await printFindings(context, findings, { kind: "findings", findings });
+  if (findings.some(isTimeout)) context.warn(`A check got no response within ${timeoutMs} ms (--dial-timeout).`);
   if (findings.some(({ level }) => level === "problem")) throw new SilentExit(1);
 }

@@ -40,6 +40,14 @@ test("a dial timeout names its flag", async () => {
   }
 });
 
+test("doctor names the flag of a check that has timed out", async () => {
+  await using silent = createServer((socket) => socket.resume().on("error", () => undefined)).listen(0, "127.0.0.1");
+  await once(silent, "listening");
+  const endpoint = `127.0.0.1:${(silent.address() as AddressInfo).port}`;
+  const { stdout, stderr } = await runInProcess([`--endpoints=${endpoint}`, "--dial-timeout=100ms", "doctor"]);
+  assert.match(stderr, /within 100 ms \(--dial-timeout\)/, stdout.toString());
+});
+
 test("a member that disappears is a connection failure, also if the command timeout ends the wait", async (t) => {
   await using server = await startTestServer();
   const relay = createServer((socket) => {
