@@ -22,6 +22,32 @@ test("a connection failure suggests starting a member or setting --endpoints", a
   assert.match(stderr, /\nTo start a member, run npx quorate; /);
 });
 
+test("a dial timeout names its flag", async () => {
+  const [port] = await freePorts(1);
+  const flags = [`--endpoints=127.0.0.1:${port}`, "--dial-timeout=100ms"];
+  const lines = [
+    "get a",
+    "endpoint status",
+    "endpoint health",
+    "defrag",
+    "config list",
+    "explain lock a",
+    "app create a",
+  ];
+  for (const line of lines) {
+    const { stdout, stderr } = await runInProcess([...flags, ...line.split(" ")]);
+    assert.match(`${stdout}${stderr}`, /within 100 ms \(--dial-timeout\): /, line);
+  }
+});
+
+test("doctor names the flag of a check that has timed out", async () => {
+  await using silent = createServer((socket) => socket.resume().on("error", () => undefined)).listen(0, "127.0.0.1");
+  await once(silent, "listening");
+  const endpoint = `127.0.0.1:${(silent.address() as AddressInfo).port}`;
+  const { stdout, stderr } = await runInProcess([`--endpoints=${endpoint}`, "--dial-timeout=100ms", "doctor"]);
+  assert.match(stderr, /within 100 ms \(--dial-timeout\)/, stdout.toString());
+});
+
 test("a member that disappears is a connection failure, also if the command timeout ends the wait", async (t) => {
   await using server = await startTestServer();
   const relay = createServer((socket) => {
