@@ -4,9 +4,9 @@
 import { setMaxListeners } from "node:events";
 import { type Client, type ClientOptions, QuorateError } from "../../sdk/index.ts";
 import type { Credentials } from "../../sdk/internal.ts";
+import { ignoreDenial } from "../../sdk/internal.ts";
 import type { Clock } from "../../server/lib/clock.ts";
 import { sleep } from "../../server/lib/sleep.ts";
-import { ignoreCodes } from "../diagnostics/client-errors.ts";
 import { ApiError, toApiError } from "./http/api-error.ts";
 import { type SessionLimits, SessionStore } from "./sessions.ts";
 
@@ -165,7 +165,7 @@ export class Authenticator {
 
 /** `PERMISSION_DENIED` counts as success: it means that the user authenticated but lacks the root role. */
 async function verifyLogin(client: Client): Promise<void> {
-  const status = await client.auth.status({ timeout: loginTimeoutMs }).catch(ignoreCodes("PERMISSION_DENIED"));
+  const status = await client.auth.status({ timeout: loginTimeoutMs }).catch(ignoreDenial);
   if (status === undefined || status.isEnabled) return;
   const remedy = `reload the page. If the error persists, note that ${versionRequirement}`;
   throw new ApiError("LOGIN_FAILED", `failed to log in: authentication is not enabled; ${remedy}`);

@@ -1,8 +1,8 @@
 // `endpoint health|status|hashkv`: queries each endpoint separately.
 
 import type { Client } from "../../../sdk/index.ts";
-import { rpcMethods } from "../../../sdk/internal.ts";
-import { hasCode, ignoreCodes } from "../../diagnostics/client-errors.ts";
+import { ignoreDenial, rpcMethods } from "../../../sdk/internal.ts";
+import { hasCode } from "../../diagnostics/client-errors.ts";
 import type { Command } from "../client/command.ts";
 import { CommandError, exitStatus, SilentExit } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";
@@ -95,7 +95,7 @@ async function healthOf(context: CommandContext, endpoint: string): Promise<Endp
     const client = await context.connect([endpoint]);
     start = process.hrtime.bigint();
     // A permission error still shows that the member is serving.
-    await client.kv.get("health", context.callOptions).catch(ignoreCodes("PERMISSION_DENIED"));
+    await client.kv.get("health", context.callOptions).catch(ignoreDenial);
     const tookNanoseconds = took();
     const { alarms } = await client.maintenance.alarms(context.callOptions);
     if (alarms.length === 0) return { endpoint, isHealthy: true, tookNanoseconds, error: "" };

@@ -3,8 +3,7 @@
 import { z } from "zod";
 import { checkLeaseNamespace, listKeyLeases } from "../../../recipes/internal.ts";
 import { type Client, QuorateError } from "../../../sdk/index.ts";
-import { formatLeaseId, isDenied } from "../../../sdk/internal.ts";
-import { ignoreCodes } from "../../diagnostics/client-errors.ts";
+import { formatLeaseId, ignoreDenial, isDenied } from "../../../sdk/internal.ts";
 import { ApiError } from "../http/api-error.ts";
 import type { RequestContext, Route } from "../http/routes.ts";
 import { leaseIdSchema, validate } from "../http/validate.ts";
@@ -27,7 +26,7 @@ export const leaseRoutes: readonly Route[] = [
       const find = context.query.get("find") ?? "";
       if (find.length > maxFindLength)
         throw new ApiError("INVALID", `invalid find: expected at most ${maxFindLength} characters, got ${find.length}`);
-      const all = await reader.ids().catch(ignoreCodes("PERMISSION_DENIED"));
+      const all = await reader.ids().catch(ignoreDenial);
       if (all === undefined && find === "") {
         const remedy = "search by key prefix instead";
         throw new ApiError(

@@ -2,7 +2,7 @@
 
 import { maxScannedNames, NameScan, Queue, shardKey } from "../../../recipes/internal.ts";
 import type { Client } from "../../../sdk/index.ts";
-import { isDenied } from "../../../sdk/internal.ts";
+import { ignoreDenial, isDenied } from "../../../sdk/internal.ts";
 import { ignoreCodes } from "../../diagnostics/client-errors.ts";
 import { readablePrefixes } from "../rbac/readable-roots.ts";
 import type { QueueRow, ShardsRow } from "../shared/coordination.ts";
@@ -31,7 +31,7 @@ export async function scanQueues(client: Client, user: string, signal: AbortSign
   };
   const readShards = async (name: string): Promise<readonly ShardsRow[]> => {
     const count = (kind: "members" | "owners") => client.kv.count({ prefix: shardKey(name, kind, "") }, { signal });
-    const counts = await Promise.all([count("members"), count("owners")]).catch(ignoreCodes("PERMISSION_DENIED"));
+    const counts = await Promise.all([count("members"), count("owners")]).catch(ignoreDenial);
     return counts === undefined ? [] : [{ name, members: counts[0], owned: counts[1] }];
   };
   const names = [...scan.names].sort();

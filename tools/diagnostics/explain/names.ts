@@ -2,9 +2,9 @@
 
 import { type Guess, guessFromKey, type Known, listKeyLeases, resolveKind } from "../../../recipes/internal.ts";
 import type { KeyRange } from "../../../sdk/index.ts";
+import { ignoreDenial } from "../../../sdk/internal.ts";
 import { editDistance } from "../../../server/lib/edit-distance.ts";
 import { shellQuotePositional } from "../../../server/lib/shell-quote.ts";
-import { ignoreCodes } from "../client-errors.ts";
 import { type Finding, finding } from "../finding.ts";
 import type { ExplainContext, Kind } from "./explanation.ts";
 
@@ -18,7 +18,7 @@ export async function findNear({ client, name, signal }: ExplainContext, kind: K
   const root = kind === "service" ? client.servicePrefix : "";
   for (const range of rangesNear(root + name)) {
     // Do not suggest keys that the user cannot read.
-    const page = await listKeyLeases(client, range, { limit: maxKeys, signal }).catch(ignoreCodes("PERMISSION_DENIED"));
+    const page = await listKeyLeases(client, range, { limit: maxKeys, signal }).catch(ignoreDenial);
     for (const info of page?.keys ?? []) {
       const candidate = guessFromKey(info);
       const distance = distanceOf(candidate.name, root + name) ?? distanceOf(candidate.name, name);
