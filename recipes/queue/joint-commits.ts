@@ -1,4 +1,4 @@
-// Sends the acknowledgements of one event loop iteration, and the claims of their successors, as one transaction. It is
+// Sends the acknowledgements that are waiting, and the claims of their successors, as one transaction. It is
 // sent once. Whatever it leaves undone or unconfirmed, each item and each claim then handles alone.
 
 import type { Client, Op, Txn, TxnResult } from "../../sdk/index.ts";
@@ -42,14 +42,14 @@ export class JointCommits {
     if (this.#open?.session !== session) this.#flush();
     if (this.#open === undefined) {
       this.#open = { session, pairs: [], committed: Promise.withResolvers() };
-      this.#client.clock.nextTurn(() => this.#flushIfIdle());
+      this.#client.clock.nextTurn(() => this.#flushIfBelowLimit());
     }
     const { pairs, committed } = this.#open;
     if (pairs.push({ acknowledgement, claim }) === maxPairs) this.#flush();
     return committed.promise;
   }
 
-  #flushIfIdle(): void {
+  #flushIfBelowLimit(): void {
     if (this.#inFlight < maxInFlight) this.#flush();
   }
 
@@ -83,7 +83,7 @@ export class JointCommits {
     } finally {
       this.#inFlight -= 1;
       // By the next turn, the workers of this batch may have joined the one that waits.
-      if (this.#open !== undefined) this.#client.clock.nextTurn(() => this.#flushIfIdle());
+      if (this.#open !== undefined) this.#client.clock.nextTurn(() => this.#flushIfBelowLimit());
     }
   }
 }

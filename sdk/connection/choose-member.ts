@@ -77,7 +77,7 @@ export interface Choice<E> {
 /** How long an attempt delays the next one, which then runs in parallel. */
 const staggerMs = 250;
 /** How long a search waits for the configured endpoints before it also accepts a suspect connection or a fallback. */
-const patienceMs = 1000;
+const searchTimeoutMs = 1000;
 
 const isConnected = ({ link }: EndpointFacts): boolean => link !== "none";
 const isSound = ({ link }: EndpointFacts): boolean => link === "new" || link === "working";
@@ -99,7 +99,7 @@ export function chooseMember<E extends EndpointFacts>(situation: Situation<E>, n
     one.retryAtMs,
     (dial.includes(one) || test.includes(one) ? nowMs : one.triedAtMs) + staggerMs,
   ]);
-  times.push(situation.searchSinceMs + patienceMs, situation.quorumLostAtMs);
+  times.push(situation.searchSinceMs + searchTimeoutMs, situation.quorumLostAtMs);
   return { use, dial, test, drop, lookAgainAtMs: Math.min(...times.filter((timeMs) => timeMs > nowMs)) };
 }
 
@@ -127,7 +127,7 @@ function search<E extends EndpointFacts>(situation: Situation<E>, nowMs: number)
   const [next] = nextConfigured(situation, nowMs);
   if (next !== undefined && isConnected(next)) return next;
   // The dial of a hung member lasts for the connect timeout, which is too long for a lease.
-  if (nowMs < situation.searchSinceMs + patienceMs) return undefined;
+  if (nowMs < situation.searchSinceMs + searchTimeoutMs) return undefined;
   return configuredOf(suspects).find(({ isLearner, retryAtMs }) => !isLearner && retryAtMs <= nowMs);
 }
 
@@ -163,7 +163,7 @@ function nextFallback<E extends EndpointFacts>(
     endpoints.filter((one) => one.isFallback && one !== found),
     nowMs,
   );
-  const isUnreachable = configured.every(({ isDown }) => isDown) || nowMs >= searchSinceMs + patienceMs;
+  const isUnreachable = configured.every(({ isDown }) => isDown) || nowMs >= searchSinceMs + searchTimeoutMs;
   if (found === undefined && isUnreachable) return queue[0];
   // Where a member fails calls, another may serve them. A connected proxy is left to find one itself.
   const hasMemberFailed = endpoints.some((one) => one.isAdvertised && isFailing(one) && one.turn !== "due");

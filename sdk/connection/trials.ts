@@ -20,7 +20,7 @@ export interface TrialsOptions {
   readonly hasQuorum: (connection: Connection) => Promise<boolean>;
 }
 
-/** The delay between rounds, each of which may open a connection to every endpoint. Configured ones may be gone for good. */
+/** The delay between rounds, each of which may open a connection to every endpoint. Configured ones may never return. */
 const backoffs = { leader: { initialMs: 100, maxMs: 3000 }, return: { initialMs: 1000, maxMs: 30_000 } } as const;
 /** The longest wait of a call, after which it is sent to a member without a leader. */
 const maxWaitMs = 1000;
