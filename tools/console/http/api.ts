@@ -45,6 +45,9 @@ const maxLoginBytes = 4 * 1024;
 /** Streams send an empty line at this interval, so that proxies do not close them as idle. */
 const heartbeatMs = 15_000;
 
+/** Names the user whose data the page shows, percent-encoded. It is empty if auth is disabled. */
+const userHeader = "quorate-console-user";
+
 const loginSchema = z.object({ name: nonEmptyString, password: nonEmptyString });
 
 export class ConsoleApi {
@@ -124,7 +127,13 @@ export class ConsoleApi {
         );
       }
       const isUserActivity = c.req.header(csrfHeader) !== "background";
-      c.set("principal", await authenticator.authenticate(getCookie(c, cookieName), isUserActivity));
+      const principal = await authenticator.authenticate(getCookie(c, cookieName), isUserActivity);
+      // Tabs share the cookie, so a page may belong to an earlier login. It must neither read nor write as the next one.
+      const pageUser = c.req.header(userHeader);
+      if (pageUser !== undefined && pageUser !== encodeURIComponent(principal.user ?? "")) {
+        throw new ApiError("USER_CHANGED", "request rejected: this page belongs to an earlier login; reload it");
+      }
+      c.set("principal", principal);
       await next();
     };
   }

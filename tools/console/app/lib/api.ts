@@ -1,6 +1,6 @@
 // Client for the console API. A `LOGIN_REQUIRED` error updates `session`, which opens the login dialog over the current
 // page.
-import { signal } from "@preact/signals";
+import { computed, signal } from "@preact/signals";
 import type { ErrorResponse, SessionState } from "../../shared/session.ts";
 import { language, texts } from "./language.ts";
 import { chunksOf } from "./stream.ts";
@@ -30,6 +30,18 @@ export interface RequestOptions {
 /** The current user and write mode; `undefined` until loaded. */
 export const session = signal<SessionState | undefined>(undefined);
 
+/** The user whose data the page holds. It outlasts an expired session, so that the same user can continue. */
+export const pageUser = computed(() => session.value?.user);
+
+/** Calls `forget` when the page's user has logged out or been replaced. State outside of components must use it. */
+export function onUserGone(forget: () => void): void {
+  let owner: string | undefined;
+  pageUser.subscribe((user) => {
+    if (owner !== undefined) forget();
+    owner = user;
+  });
+}
+
 /** Incremented on every login, so that hooks retry requests that failed without a session. */
 export const loginCount = signal(0);
 
@@ -52,6 +64,7 @@ async function send(
 ): Promise<Response> {
   const headers: Record<string, string> = {
     "quorate-console": isBackground ? "background" : "page",
+    "quorate-console-user": encodeURIComponent(pageUser.peek() ?? ""),
     "accept-language": language.value,
     ...(init.body === undefined ? {} : { "content-type": "application/json" }),
   };
@@ -71,6 +84,7 @@ function fromErrorResponse(response: ErrorResponse | undefined, status: number):
   if (code === "LOGIN_REQUIRED" && session.value !== undefined && !session.value.isLoginRequired) {
     session.value = { ...session.value, isLoginRequired: true };
   }
+  if (code === "USER_CHANGED") session.value = undefined;
   return new RequestError(code, message, details);
 }
 
@@ -102,13 +116,29 @@ export async function loadSession(): Promise<void> {
   session.value = await get<SessionState>("/session");
 }
 
+/** Tells the other tabs, which share the cookie. A hidden tab sends no request that would reveal the change. */
+const tabs = new BroadcastChannel("quorate-console.session");
+
+tabs.addEventListener("message", ({ data }: MessageEvent<{ readonly user: string | undefined }>) => {
+  const state = session.value;
+  if (state?.user !== undefined && state.user === data.user) {
+    session.value = { ...state, isLoginRequired: false };
+    loginCount.value += 1;
+  } else {
+    // The shell removes the page and loads the session again.
+    session.value = undefined;
+  }
+});
+
 export async function logIn(name: string, password: string): Promise<void> {
   await post("/login", { name, password });
+  tabs.postMessage({ user: name });
   await loadSession();
   loginCount.value += 1;
 }
 
 export async function logOut(): Promise<void> {
   await post("/logout", {});
-  await loadSession();
+  tabs.postMessage({ user: undefined });
+  session.value = undefined;
 }

@@ -91,7 +91,8 @@ export function App(): JSX.Element {
         </nav>
         <HeaderControls />
       </header>
-      <main id="content" ref={content} tabIndex={-1}>
+      {/* Another user gets new components. After an expiry they are only hidden, so that their user can continue. */}
+      <main id="content" key={state?.user} ref={content} tabIndex={-1} class={state?.isLoginRequired ? "locked" : undefined}>
         {!isKnown ? (
           <Waiting error={error} />
         ) : state.isLoginRequired && state.user === undefined ? null : entry === undefined ? (

@@ -4,6 +4,7 @@ import type { JSX } from "preact";
 import { logOut, session } from "../lib/api.ts";
 import { type Language, language, languages, texts } from "../lib/language.ts";
 import { Select } from "../ui/choice.tsx";
+import { toast } from "../ui/toasts.tsx";
 import { TruncatedText } from "../ui/truncated-text.tsx";
 import { theme } from "./preferences.ts";
 
@@ -49,7 +50,7 @@ export function HeaderControls(): JSX.Element {
       {state?.user !== undefined && (
         <>
           <strong title={state.user}>{state.user}</strong>
-          <button type="button" onClick={() => void logOut()}>
+          <button type="button" onClick={() => void logOut().catch((error: Error) => toast(error.message))}>
             {text().logOut}
           </button>
         </>

@@ -1,10 +1,15 @@
 // Toast notifications that dismiss themselves.
 import { signal } from "@preact/signals";
 import type { JSX } from "preact";
+import { onUserGone } from "../lib/api.ts";
 
 const toasts = signal<readonly { readonly id: number; readonly text: string }[]>([]);
 const shownMs = 4_000;
 let lastId = 0;
+
+onUserGone(() => {
+  toasts.value = [];
+});
 
 export function toast(text: string): void {
   const id = ++lastId;

@@ -1,8 +1,7 @@
 // Unsaved edits. A draft survives navigation within the console, but not a change of user or a page reload: cluster
 // data is never written to browser storage.
-import { effect } from "@preact/signals";
 import type { KeyId, StoredKey, StoredValue } from "../../../shared/keys.ts";
-import { session } from "../../lib/api.ts";
+import { onUserGone } from "../../lib/api.ts";
 
 export interface Draft {
   text: string;
@@ -13,14 +12,8 @@ export interface Draft {
 }
 
 export const drafts = new Map<KeyId, Draft>();
-let owner: string | undefined;
 
-effect(() => {
-  const user = session.value?.user;
-  // Keep the drafts when an anonymous user logs in after auth was enabled.
-  if (owner !== undefined && user !== owner) drafts.clear();
-  owner = user;
-});
+onUserGone(() => drafts.clear());
 
 window.addEventListener("beforeunload", (event) => {
   if (drafts.size > 0) event.preventDefault();
