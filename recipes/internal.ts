@@ -27,6 +27,7 @@ export {
 export { reasonOf } from "./errors.ts";
 export * from "./index.ts";
 export { readServices } from "./inspect/candidate-service.ts";
+export { findForeignKey } from "./inspect/config-name.ts";
 export {
   findServiceReports,
   type ReportSelection,

@@ -4,6 +4,7 @@ import { z } from "zod";
 import {
   ConfigReleases,
   type ConfigTree,
+  findForeignKey,
   listConfigs,
   type PublishResult,
   parseConfigDocument,
@@ -96,7 +97,7 @@ export const configRoutes: readonly Route[] = [
     // A preview changes nothing, but is a write route so that a read-only console never parses documents.
     async write(context): Promise<ConfigDiff> {
       const { name, text, baseVersion: from, plainText } = validate(previewSchema, context.body);
-      return open(context, name).diff(await parse(text), { from, plainText, timeout, signal: context.signal });
+      return (await openToWrite(context, name)).diff(await parse(text), { from, plainText, timeout, signal: context.signal });
     },
   },
   {
@@ -104,8 +105,10 @@ export const configRoutes: readonly Route[] = [
     path: "/configs/publish",
     async write(context) {
       const { name, text, ...options } = validate(publishSchema, context.body);
+      const values = await parse(text);
+      const releases = await openToWrite(context, name);
       const wait = { wait: true, autoPromote: false, timeout: rolloutTimeout } as const;
-      return unlessRolledBack(await open(context, name).publish(await parse(text), { ...options, ...wait }));
+      return unlessRolledBack(await releases.publish(values, { ...options, ...wait }));
     },
   },
   {
@@ -113,7 +116,8 @@ export const configRoutes: readonly Route[] = [
     path: "/configs/promote",
     async write(context) {
       const { name, ...options } = validate(named.extend({ version }), context.body);
-      return unlessRolledBack(await open(context, name).promote({ ...options, wait: true, timeout: rolloutTimeout }));
+      const releases = await openToWrite(context, name);
+      return unlessRolledBack(await releases.promote({ ...options, wait: true, timeout: rolloutTimeout }));
     },
   },
   {
@@ -127,7 +131,8 @@ export const configRoutes: readonly Route[] = [
         restoreSecrets: secrets === "restore" ? ["*"] : [],
       };
       const options = { version: baseVersion, ...target, ...decision, message: message || undefined };
-      return unlessRejected(await open(context, name).rollback({ ...options, wait: true, timeout: rolloutTimeout }));
+      const releases = await openToWrite(context, name);
+      return unlessRejected(await releases.rollback({ ...options, wait: true, timeout: rolloutTimeout }));
     },
   },
 ];
@@ -145,6 +150,31 @@ function unlessRejected(result: PublishResult): PublishResult {
 /** Keys in the environment of the process are not used, because every user of the console could then act with them. */
 const open = ({ client, user }: RequestContext, name: string): ConfigReleases =>
   new ConfigReleases(client, name, { author: user ?? "console", encryptionKeys: [] });
+
+/**
+ * A rollout continues without the browser, so it cannot take the request's signal. This read waits for the cluster in its
+ * place. Otherwise a write would go out when an outage ends, long after the user has left.
+ */
+async function openToWrite(context: RequestContext, name: string): Promise<ConfigReleases> {
+  const { client, signal } = context;
+  const releases = open(context, name);
+  const [newest] = await releases.history({ limit: 1, timeout, signal });
+  if (newest === undefined) await checkNewName(client, name, signal);
+  signal.throwIfAborted();
+  return releases;
+}
+
+/** An application that reads plain keys, or the registry, would take the records of the releases for its own. */
+async function checkNewName(client: Client, name: string, signal: AbortSignal): Promise<void> {
+  const refusal = (cause: string): ApiError =>
+    new ApiError("INVALID", `failed to create ${name}: ${cause}; choose an unused name, such as releases/shop`);
+  const { servicePrefix } = client;
+  if (servicePrefix !== "" && `${name}/`.startsWith(servicePrefix)) {
+    throw refusal(`the keys under ${servicePrefix} belong to the service registry`);
+  }
+  const key = await findForeignKey(client, name, { timeout, signal });
+  if (key !== undefined) throw refusal(`its records would be mixed with plain keys, such as ${key.slice(0, 200)}`);
+}
 
 const readQuery = <T>({ query }: RequestContext, schema: z.ZodType<T>): T =>
   validate(schema, Object.fromEntries(query));

@@ -71,8 +71,8 @@ export const coordinationRoutes: readonly Route[] = [
   {
     method: "POST",
     path: "/coordination/release",
-    async write({ client, body }): Promise<object> {
-      await release(client, validate(releaseSchema, body));
+    async write({ client, body, signal }): Promise<object> {
+      await release(client, validate(releaseSchema, body), signal);
       return {};
     },
   },
@@ -121,11 +121,11 @@ function toContenderInfo(view: LockView, name: string, contender: Contender, clo
 }
 
 /** Releases only if the key still has the create revision that the client saw, so a newer holder is not evicted. */
-async function release(client: Client, { key, token, leaseId, scope }: z.output<typeof releaseSchema>): Promise<void> {
+async function release(client: Client, { key, token, leaseId, scope }: z.output<typeof releaseSchema>, signal: AbortSignal): Promise<void> {
   const stillExists = client.txn().if(compare(key).createRevision("==", BigInt(token)));
-  const { succeeded } = await (scope === "key" ? stillExists.then(op.delete(key)) : stillExists).commit();
+  const { succeeded } = await (scope === "key" ? stillExists.then(op.delete(key)) : stillExists).commit({ signal });
   if (!succeeded) throw new ApiError("CONFLICT", "failed to release: the holder has already released the key");
   if (scope !== "lease") return;
   await checkLeaseNamespace(client, leaseId);
-  await client.lease.revoke(leaseId);
+  await client.lease.revoke(leaseId, { signal });
 }

@@ -7,8 +7,8 @@ import { ignoreCodes } from "../../diagnostics/client-errors.ts";
 import { ApiError } from "../http/api-error.ts";
 import type { Route } from "../http/routes.ts";
 import { nonEmptyString as name, validate } from "../http/validate.ts";
-import { keyOf } from "../keys/key-id.ts";
-import { readRbacState } from "../rbac/read-state.ts";
+import { keyOf, textToKey } from "../keys/key-id.ts";
+import { readRbacState, toPermission } from "../rbac/read-state.ts";
 import type { RbacRequest } from "../shared/rbac.ts";
 
 export const rbacRoutes: readonly Route[] = [
@@ -63,15 +63,8 @@ function applyRbacRequest(client: Client, body: unknown, signal: AbortSignal): P
       return roles.add(request.role, { signal });
     case "delete-role":
       return roles.delete(request.role, { signal });
-    case "grant": {
-      const { role, access, scope, path } = request;
-      if (!(scope === "all" ? "" : path).startsWith(client.namespace)) {
-        const cause = `permissions name absolute keys, and this console manages the namespace ${client.namespace}`;
-        throw new ApiError("INVALID", `failed to grant the permission: ${cause}; start the key with that prefix`);
-      }
-      const keys = scope === "all" ? { prefix: "" } : scope === "prefix" ? { prefix: path } : path;
-      return roles.grantPermission(role, access, keys, { signal });
-    }
+    case "grant":
+      return grant(client, request, signal);
     case "revoke": {
       const [from, end] = [bytesOf(keyOf(request.key)), keyOf(request.end)];
       const keys = end === "" ? from : end === "\0" ? { from } : { from, to: bytesOf(end) };
@@ -82,6 +75,21 @@ function applyRbacRequest(client: Client, body: unknown, signal: AbortSignal): P
     case "disable-auth":
       return client.auth.disable({ signal });
   }
+}
+
+/** Adds to the access that the role has. The cluster would replace a permission on the same keys. */
+async function grant(client: Client, request: RbacRequest & { readonly do: "grant" }, signal: AbortSignal): Promise<void> {
+  const { role, access, scope, path } = request;
+  if (!(scope === "all" ? "" : path).startsWith(client.namespace)) {
+    const cause = `permissions name absolute keys, and this console manages the namespace ${client.namespace}`;
+    throw new ApiError("INVALID", `failed to grant the permission: ${cause}; start the key with that prefix`);
+  }
+  const { permissions } = await client.auth.roles.get(role, { signal });
+  const hasOtherAccess = permissions
+    .map(toPermission)
+    .some((held) => held.scope === scope && (scope === "all" || keyOf(held.key.id) === textToKey(path)) && held.access !== access);
+  const keys = scope === "all" ? { prefix: "" } : scope === "prefix" ? { prefix: path } : path;
+  await client.auth.roles.grantPermission(role, hasOtherAccess ? "readwrite" : access, keys, { signal });
 }
 
 /** Safe to retry after a partial failure. An existing root user is kept, but its password is replaced. */

@@ -1,8 +1,17 @@
 import type { ComponentChildren, JSX } from "preact";
-import { useEffect, useId, useRef } from "preact/hooks";
+import { useEffect, useId, useRef, useState } from "preact/hooks";
 import { texts } from "../lib/language.ts";
+import { pendingMutations } from "../lib/use-mutation.ts";
 
-const text = texts({ en: { close: "Close", cancel: "Cancel" }, zh: { close: "关闭", cancel: "取消" } });
+const text = texts({
+  en: {
+    close: "Close",
+    cancel: "Cancel",
+    waiting: "The request has been sent. Waiting for its result…",
+    kept: "To discard what you entered, close the dialog with ×.",
+  },
+  zh: { close: "关闭", cancel: "取消", waiting: "请求已发送，正在等待结果……", kept: "如需放弃已输入的内容，请点击 × 关闭对话框。" },
+});
 
 export interface DialogProps {
   readonly title: string;
@@ -12,30 +21,62 @@ export interface DialogProps {
   readonly children: ComponentChildren;
 }
 
-/** A modal dialog. The browser traps the focus inside it and restores the focus on close. */
+/**
+ * A modal dialog. The browser traps the focus inside it and restores the focus on close. While a write is in flight, it
+ * can be neither changed nor closed, because that would not stop the write. Escape does not discard typed text.
+ */
 export function Dialog({ title, onClose, isWide = false, children }: DialogProps): JSX.Element {
   const dialog = useRef<HTMLDialogElement>(null);
+  const focused = useRef<HTMLElement>(undefined);
+  const hasInput = useRef(false);
+  const [isKept, setKept] = useState(false);
+  const isBusy = pendingMutations.value > 0;
   const id = useId();
   useEffect(() => {
     const { current } = dialog;
-    current?.showModal();
-    return () => current?.close();
+    // Browsers close a dialog on a repeated Escape, even if its `cancel` event is prevented.
+    const show = (): void => current?.showModal();
+    show();
+    current?.addEventListener("close", show);
+    return () => {
+      current?.removeEventListener("close", show);
+      current?.close();
+    };
   }, []);
+  useEffect(() => {
+    // A control loses the focus while it is disabled.
+    if (!isBusy && document.activeElement === document.body) focused.current?.focus();
+  }, [isBusy]);
   const onCancel = (event: Event): void => {
+    // A file input fires this event too, when its picker is dismissed.
+    if (event.target !== dialog.current) return;
     event.preventDefault();
-    onClose?.();
+    if (isBusy || onClose === undefined) return;
+    if (hasInput.current) setKept(true);
+    else onClose();
   };
   return (
     <dialog ref={dialog} class={isWide ? "wide" : undefined} aria-labelledby={id} onCancel={onCancel}>
       <header>
         <h2 id={id}>{title}</h2>
         {onClose !== undefined && (
-          <button type="button" class="plain" aria-label={text().close} onClick={onClose}>
+          <button type="button" class="plain" aria-label={text().close} disabled={isBusy} onClick={onClose}>
             ×
           </button>
         )}
       </header>
-      {children}
+      <fieldset
+        disabled={isBusy}
+        onFocusIn={({ target }) => (focused.current = target as HTMLElement)}
+        onInput={(event) => (hasInput.current ||= event instanceof InputEvent)}
+      >
+        {children}
+      </fieldset>
+      {(isBusy || isKept) && (
+        <p class="quiet loading" role="status">
+          {isBusy ? text().waiting : text().kept}
+        </p>
+      )}
     </dialog>
   );
 }

@@ -1,16 +1,16 @@
 // Publishes a release in two steps: edit the values, then review the changes and choose who receives them.
 import type { JSX, TargetedSubmitEvent } from "preact";
 import { useState } from "preact/hooks";
-import type { CanaryRequest, ConfigDiff, PreviewRequest, PublishRequest } from "../../../shared/configs.ts";
-import { post } from "../../lib/api.ts";
+import type { CanaryRequest, ConfigDetail, ConfigDiff, PreviewRequest, PublishRequest } from "../../../shared/configs.ts";
+import { get, post } from "../../lib/api.ts";
 import { texts } from "../../lib/language.ts";
 import { useMutation } from "../../lib/use-mutation.ts";
 import { Choice } from "../../ui/choice.tsx";
 import { Dialog } from "../../ui/dialog.tsx";
 import { Field } from "../../ui/field.tsx";
-import { ErrorNotice, Progress } from "../../ui/notice.tsx";
+import { ErrorNotice, Notice, Progress } from "../../ui/notice.tsx";
 import { toast } from "../../ui/toasts.tsx";
-import { Differences, Issues, useValues } from "./parts.tsx";
+import { configApi, Differences, Issues, useValues } from "./parts.tsx";
 
 const text = texts({
   en: {
@@ -30,6 +30,7 @@ const text = texts({
       instances: "Instance IDs, separated by commas",
       labels: "Labels as name=value, separated by commas",
     },
+    rebased: (version: number) => `The stable version is ${version} now. These changes replace its values.`,
     publish: "Publish",
     back: "Back",
     done: "Published",
@@ -46,6 +47,7 @@ const text = texts({
     audience: "发布范围",
     audiences: { all: "所有实例", percent: "按比例灰度", instances: "按实例", labels: "按标签" },
     selectors: { percent: "实例百分比", instances: "实例 ID，以逗号分隔", labels: "标签（name=value），以逗号分隔" },
+    rebased: (version) => `当前的稳定版本是 ${version}。以下变更将替换它的值。`,
     publish: "发布",
     back: "返回",
     done: "已发布",
@@ -53,6 +55,15 @@ const text = texts({
 });
 
 type Audience = "all" | "percent" | "instances" | "labels";
+
+/** What the user enters in the second step. It outlasts that step, so that going back cannot widen the audience. */
+interface Delivery {
+  readonly message: string;
+  readonly audience: Audience;
+  readonly selectors: { readonly [Canary in Exclude<Audience, "all">]: string };
+}
+
+const toAll: Delivery = { message: "", audience: "all", selectors: { percent: "10", instances: "", labels: "" } };
 
 const selectorPatterns = {
   percent: "\\d+(\\.\\d+)?",
@@ -64,8 +75,9 @@ const selectorPatterns = {
 const splitList = (list: string): string[] =>
   (list.match(/(?:"(?:[^"\\]|\\.)*"|[^,])+/g) ?? []).flatMap((part) => part.trim() || []);
 
-function toCanary(audience: Audience, selector: string): CanaryRequest | undefined {
+function toCanary({ audience, selectors }: Delivery): CanaryRequest | undefined {
   if (audience === "all") return undefined;
+  const selector = selectors[audience];
   if (audience === "percent") return { percent: Number(selector) };
   const parts = splitList(selector);
   if (audience === "instances") return { instances: parts };
@@ -87,13 +99,23 @@ export function PublishDialog({ name: fixedName, baseVersion, onClose, onPublish
   const [edited, setEdited] = useState<string>();
   const [plainText, setPlainText] = useState("");
   const [reviewed, setReviewed] = useState<{ readonly request: PreviewRequest; readonly diff: ConfigDiff }>();
+  const [delivery, setDelivery] = useState(toAll);
   const { error, run } = useMutation();
   const values = edited ?? (baseVersion === 0 ? "" : base.value?.text);
   const t = text();
   const review = async (event: TargetedSubmitEvent<HTMLFormElement>): Promise<void> => {
     event.preventDefault();
-    const request: PreviewRequest = { name, text: values ?? "", baseVersion, plainText: splitList(plainText) };
-    await run(async () => setReviewed({ request, diff: await post<ConfigDiff>("/configs/preview", request) }));
+    await run(async (signal) => {
+      // The rollback of a rejected attempt is a new stable version, and so is the release of a colleague.
+      const { stable } = await get<ConfigDetail>(configApi("detail", { name }), { signal });
+      const request: PreviewRequest = {
+        name,
+        text: values ?? "",
+        baseVersion: stable?.version ?? 0,
+        plainText: splitList(plainText),
+      };
+      setReviewed({ request, diff: await post<ConfigDiff>("/configs/preview", request, { signal }) });
+    });
   };
   return (
     <Dialog title={t.title} onClose={onClose} isWide>
@@ -103,6 +125,9 @@ export function PublishDialog({ name: fixedName, baseVersion, onClose, onPublish
         <Review
           {...reviewed}
           create={fixedName === undefined}
+          isRebased={reviewed.request.baseVersion !== baseVersion}
+          delivery={delivery}
+          onDelivery={setDelivery}
           onBack={() => setReviewed(undefined)}
           onPublished={onPublished}
         />
@@ -153,46 +178,47 @@ interface ReviewProps {
   readonly request: PreviewRequest;
   readonly diff: ConfigDiff;
   readonly create: boolean;
+  /** Whether the stable version has changed since the dialog opened. */
+  readonly isRebased: boolean;
+  readonly delivery: Delivery;
+  onDelivery(delivery: Delivery): void;
   onBack(): void;
   onPublished(name: string): void;
 }
 
-function Review({ request, diff, create, onBack, onPublished }: ReviewProps): JSX.Element {
-  const [message, setMessage] = useState("");
-  const [audience, setAudience] = useState<Audience>("all");
-  const [selector, setSelector] = useState("");
+function Review(props: ReviewProps): JSX.Element {
+  const { request, diff, create, isRebased, delivery, onDelivery, onBack, onPublished } = props;
+  const { message, audience, selectors } = delivery;
   const { isBusy, error, send } = useMutation();
   const canPublish = diff.issues.length === 0 && diff.differences.length > 0;
   const t = text();
   const publish = async (event: TargetedSubmitEvent<HTMLFormElement>): Promise<void> => {
     event.preventDefault();
-    const body: PublishRequest = { ...request, create, message, canary: toCanary(audience, selector) };
+    const body: PublishRequest = { ...request, create, message, canary: toCanary(delivery) };
     if (!(await send("/configs/publish", body))) return;
     toast(t.done);
     onPublished(request.name);
   };
-  const selectAudience = (next: Audience): void => {
-    setAudience(next);
-    setSelector(next === "percent" ? "10" : "");
-  };
+  const change = (changes: Partial<Delivery>): void => onDelivery({ ...delivery, ...changes });
   return (
     <form class="stack" onSubmit={(event) => void publish(event)}>
+      {isRebased && <Notice level="warning">{t.rebased(request.baseVersion)}</Notice>}
       <Issues diff={diff} />
       <Differences diff={diff} />
       {canPublish && (
         <>
           <Field label={t.message}>
-            <input value={message} onInput={({ currentTarget }) => setMessage(currentTarget.value)} />
+            <input value={message} onInput={({ currentTarget }) => change({ message: currentTarget.value })} />
           </Field>
-          <Choice label={t.audience} options={t.audiences} value={audience} onChange={selectAudience} />
+          <Choice label={t.audience} options={t.audiences} value={audience} onChange={(next) => change({ audience: next })} />
           {audience !== "all" && (
             <Field label={t.selectors[audience]}>
               <input
                 required
                 pattern={selectorPatterns[audience]}
                 spellcheck={false}
-                value={selector}
-                onInput={({ currentTarget }) => setSelector(currentTarget.value)}
+                value={selectors[audience]}
+                onInput={({ currentTarget }) => change({ selectors: { ...selectors, [audience]: currentTarget.value } })}
               />
             </Field>
           )}

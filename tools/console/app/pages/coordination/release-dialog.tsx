@@ -24,7 +24,7 @@ const text = texts({
     scope: "Scope",
     key: (name: string) => `Release only ${name}`,
     keyHint: "The holder is notified immediately that it lost the lock. Its other keys are not affected.",
-    keyHintOthers: "This client may not watch its key, so it may never notice that it lost the lock.",
+    keyHintOthers: "The console cannot tell which library this client uses. The Quorate SDK notices the release at once; others may never notice it.",
     lease: "Revoke the holder's lease",
     leaseHint: (n: string) => `Also deletes the other keys attached to the lease (${n}):`,
     leaseAlone: "No other keys are attached to the lease.",
@@ -38,7 +38,7 @@ const text = texts({
     scope: "范围",
     key: (name) => `仅释放 ${name}`,
     keyHint: "持有者会立即收到锁丢失的通知，其他键不受影响。",
-    keyHintOthers: "该客户端可能没有监视自己的键，因此可能无法察觉锁已丢失。",
+    keyHintOthers: "控制台无法判断该客户端使用的库。Quorate SDK 会立即察觉释放，其他库则可能无法察觉。",
     lease: "撤销持有者的租约",
     leaseHint: (n) => `同时删除绑定到该租约的其他键（${n} 个）：`,
     leaseAlone: "没有其他键绑定到该租约。",
@@ -58,9 +58,9 @@ export function ReleaseDialog({ name, contender, onClose }: ReleaseDialogProps):
   const { key, token, leaseId, host } = contender;
   const hasLease = contender.ttlMs !== undefined;
   const lease = useLoaded<LeaseView>(hasLease ? pathTo("leases", leaseId) : undefined);
-  // Only the Quorate recipes store holder metadata, and they always watch their lock key.
+  // Only the Quorate recipes store holder metadata, and they always watch their lock key. Their elections store none.
   const isWatching = host !== undefined;
-  const [scope, setScope] = useState<ReleaseRequest["scope"]>(isWatching || !hasLease ? "key" : "lease");
+  const [scope, setScope] = useState<ReleaseRequest["scope"]>("key");
   const { isBusy, error, send } = useMutation();
   const keys = (lease.value?.keys ?? []).filter((other) => other.key !== key);
   // The count is unknown if the user cannot read all attached keys.

@@ -43,7 +43,7 @@ export function NewKeyDialog({ prefix, onClose, onCreated }: NewKeyDialogProps):
       value: { text: value, encoding: "utf-8" },
       revision: 0,
     };
-    await run(async () => onCreated((await post<PutResponse>("/keys/put", request)).id));
+    await run(async (signal) => onCreated((await post<PutResponse>("/keys/put", request, { signal })).id));
   };
   return (
     <Dialog title={text().title} onClose={onClose} isWide>

@@ -1,7 +1,7 @@
 // Detail panel of a prefix or of the whole keyspace: key count, live events, export, import and bulk delete.
 
 import type { JSX } from "preact";
-import { useRef, useState } from "preact/hooks";
+import { useEffect, useRef, useState } from "preact/hooks";
 import type { DeleteBatchRequest, DeleteBatchResponse, KeyId, PrefixSize } from "../../../shared/keys.ts";
 import { apiUrl, get, post, type RequestError, session } from "../../lib/api.ts";
 import { texts } from "../../lib/language.ts";
@@ -135,6 +135,12 @@ function RemovePrefix({ id, size, onClose }: RemovePrefixProps): JSX.Element {
   const [done, setDone] = useState({ deleted: 0, kept: 0 });
   const [error, setError] = useState<RequestError>();
   const isStopped = useRef(false);
+  useEffect(
+    () => () => {
+      isStopped.current = true;
+    },
+    [],
+  );
   const remove = async (): Promise<void> => {
     setState("deleting");
     let from: string | undefined;

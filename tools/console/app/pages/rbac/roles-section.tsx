@@ -25,6 +25,7 @@ const text = texts({
     grant: "Grant",
     grantTitle: (role: string) => `Grant permission to ${role}`,
     access: "Permission type",
+    accessHint: "It is added to what the role has. To reduce access, revoke the permission first.",
     accesses: { read: "Read", write: "Write", readwrite: "Read/write" },
     scope: "Scope",
     reaches: { prefix: "Prefix", key: "Single key", all: "All keys" },
@@ -53,6 +54,7 @@ const text = texts({
     grant: "授权",
     grantTitle: (role: string) => `为 ${role} 添加权限`,
     access: "权限类型",
+    accessHint: "将在角色现有权限之上添加。如需缩减权限，请先撤销。",
     accesses: { read: "读取", write: "写入", readwrite: "读写" },
     scope: "范围",
     reaches: { prefix: "前缀", key: "单个键", all: "所有键" },
@@ -176,17 +178,18 @@ type Reach = "prefix" | "key" | "all";
 function Grant({ role, ...step }: StepProps & { readonly role: string }): JSX.Element {
   const [access, setAccess] = useState<Access>("read");
   const [scope, setReach] = useState<Reach>("prefix");
-  const grant = (fields: FormData): RbacRequest => ({
+  const [path, setPath] = useState("");
+  const grant = (): RbacRequest => ({
     do: "grant",
     role,
     access,
     scope,
-    path: String(fields.get("place") ?? ""),
+    path,
   });
   const { accesses, reaches } = text();
   return (
     <RbacDialog title={text().grantTitle(role)} label={text().grant} toRequest={grant} {...step}>
-      <Field label={text().access}>
+      <Field label={text().access} hint={text().accessHint}>
         <Select<Access> options={accesses} value={access} onChange={setAccess} />
       </Field>
       <Field label={text().scope}>
@@ -194,7 +197,7 @@ function Grant({ role, ...step }: StepProps & { readonly role: string }): JSX.El
       </Field>
       {scope !== "all" && (
         <Field label={text().path} {...(scope === "prefix" ? { hint: text().placeHint } : {})}>
-          <input name="place" class="mono" required autocomplete="off" spellcheck={false} placeholder="/app/" />
+          <input value={path} onInput={({ currentTarget }) => setPath(currentTarget.value)} class="mono" required autocomplete="off" spellcheck={false} placeholder="/app/" />
         </Field>
       )}
     </RbacDialog>

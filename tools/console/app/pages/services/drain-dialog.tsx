@@ -63,8 +63,8 @@ export function DrainDialog({ service, instance, isLast, onClose }: DrainDialogP
   const [result, setResult] = useState<"unconfirmed" | "unsupported" | "notFound">();
   const { isBusy, error, run } = useMutation();
   const t = text();
-  const drain = async (): Promise<void> => {
-    const { result } = await post<DrainResponse>("/instances/drain", { service, key, address, instanceId });
+  const drain = async (signal: AbortSignal): Promise<void> => {
+    const { result } = await post<DrainResponse>("/instances/drain", { service, key, address, instanceId }, { signal });
     if (result !== "done" && result !== "removed") return setResult(result);
     toast(t.done(address.slice(0, 100)));
     onClose();
