@@ -37,17 +37,17 @@ test("lists services with their versions and zones, and streams changes", async 
   ]);
   assert.deepEqual(zones, [{ name: "eu-1", count: 3 }]);
 
-  const gone = await waitForLine<ServiceListUpdate>(server, "/services", async (line) => {
+  const emptied = await waitForLine<ServiceListUpdate>(server, "/services", async (line) => {
     // A removal is reported only for a service that the stream has already sent.
     if (line.isWhole) {
       await one.close();
       await client.kv.delete("services/legacy/b:1");
     }
-    return line.gone.includes("legacy");
+    return line.services.some(({ name, instances }) => name === "legacy" && instances === 0);
   });
-  assert.equal(gone.isWhole, false);
+  assert.equal(emptied.isWhole, false);
   const { services } = await waitForLine<ServiceListUpdate>(server, "/services");
-  assert.deepEqual([services.length, services[0]?.instances, services[0]?.changeSource], [1, 2, "seen"]);
+  assert.deepEqual(services.map(({ instances, changeSource }) => `${instances} ${changeSource}`).sort(), ["0 seen", "2 seen"]);
 });
 
 test("streams the instances of a service with their leases and removal reasons", async () => {

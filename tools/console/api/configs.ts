@@ -63,13 +63,14 @@ export const configRoutes: readonly Route[] = [
       const options = { timeout, signal: context.signal } as const;
       const [{ stable, rollout, instances }, history] = await Promise.all([
         releases.status(options),
-        releases.history({ ...options, limit: maxHistoryRows }),
+        releases.history({ ...options, limit: maxHistoryRows + 1 }),
       ]);
       return {
         stable: stable && rowOf(stable),
         rollout: rollout && { ...rollout, release: rowOf(rollout.release) },
         instances,
-        history: history.map(rowOf),
+        history: history.slice(0, maxHistoryRows).map(rowOf),
+        isHistoryTruncated: history.length > maxHistoryRows,
       };
     },
   },

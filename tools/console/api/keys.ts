@@ -2,18 +2,19 @@
 
 import { z } from "zod";
 import { type ByteString, bytesOf } from "../../../server/lib/byte-string.ts";
+import { ignoreCodes } from "../../diagnostics/client-errors.ts";
 import { readHistory } from "../../diagnostics/index.ts";
 import { ApiError, toApiError } from "../http/api-error.ts";
 import type { RequestContext, Route } from "../http/routes.ts";
 import { revisionSchema, validate } from "../http/validate.ts";
 import { deleteBatch, deleteGuarded, putGuarded } from "../keys/change-keys.ts";
 import { watchChanges } from "../keys/changes.ts";
-import { readChildren } from "../keys/children.ts";
+import { type Children, readChildren } from "../keys/children.ts";
 import { keyId, keyOf, named, textToKey } from "../keys/key-id.ts";
-import { after, readKeys, spanOf } from "../keys/key-span.ts";
+import { after, intersect, type KeySpan, readKeys, spanOf } from "../keys/key-span.ts";
 import { measure, searchNames } from "../keys/search.ts";
-import { readStoredKey } from "../keys/stored-key.ts";
-import { type Root, readableRoots, spanOfRoot } from "../rbac/readable-roots.ts";
+import { readRemaining, readStoredKey } from "../keys/stored-key.ts";
+import { type Root, readableRoots, readableSpans } from "../rbac/readable-roots.ts";
 import type {
   ChildrenPage,
   DeleteBatchResponse,
@@ -27,6 +28,8 @@ import type {
 } from "../shared/keys.ts";
 
 const maxPageSize = 200;
+const maxHistoryBytes = 4 * 1024 * 1024;
+const historyTimeoutMs = 60_000;
 
 const putSchema = z.object({
   key: z.string().optional(),
@@ -60,21 +63,35 @@ async function listChildren(context: RequestContext): Promise<ChildrenPage> {
   const { client, signal } = context;
   const prefix = idIn(context, "prefix");
   const from = optionalIdIn(context, "from");
-  const read = async (): Promise<ChildrenPage> => {
-    const { children, next } = await readChildren(client, prefix, { from, limit: maxPageSize, signal });
+  const toPage = ({ children, next }: Children): ChildrenPage => {
     // A key that equals the listed prefix is shown as a key, not as a child prefix.
     const entries = children.map((key) => ({ ...named(key), isPrefix: key.endsWith("/") && key !== prefix }));
     return { entries, ...(next === undefined ? {} : { next: keyId(next) }) };
   };
-  return withPermissionFallback(context, prefix, read, async (roots) => ({
-    entries: roots.map(({ key, isPrefix }) => ({ ...named(key), isPrefix })),
-    isLimited: true,
-  }));
+  const all = async () => toPage(await readChildren(client, prefix, { from, limit: maxPageSize, signal }));
+  return withPermissionFallback(context, prefix, all, async (roots) => {
+    if (roots.every(({ scope }) => scope !== "range")) {
+      return { entries: roots.map((root) => ({ ...named(root.from), isPrefix: root.scope === "prefix" })), isLimited: true };
+    }
+    // A range has no name that could stand for its keys, so they are listed.
+    const children: ByteString[] = [];
+    for (let start: ByteString | undefined = from ?? prefix; start !== undefined; ) {
+      const [span] = readableSpans(roots, { from: start, to: spanOf(prefix).to });
+      if (span === undefined) break;
+      const page = await readChildren(client, prefix, { ...span, limit: maxPageSize - children.length, signal });
+      children.push(...page.children);
+      if (page.next !== undefined) return { ...toPage({ children, next: page.next }), isLimited: true };
+      // A child prefix may reach into the next span.
+      const last = children.at(-1);
+      const childEnd = last?.endsWith("/") && last !== prefix ? spanOf(last).to! : "";
+      start = span.to !== undefined && childEnd > span.to ? childEnd : span.to;
+    }
+    return { ...toPage({ children, next: undefined }), isLimited: true };
+  });
 }
 
 /**
- * Calls `all`. If permission is denied, calls `within` with the keys and prefixes under `prefix` that the user can
- * read.
+ * Calls `all`. If permission is denied, calls `within` with the readable roots that reach under `prefix`.
  */
 async function withPermissionFallback<T>(
   { client, user, signal }: RequestContext,
@@ -86,7 +103,7 @@ async function withPermissionFallback<T>(
     return await all();
   } catch (error) {
     if (user === undefined || toApiError(error)?.code !== "FORBIDDEN") throw error;
-    const roots = (await readableRoots(client, user, signal)).filter(({ key }) => key.startsWith(prefix));
+    const roots = (await readableRoots(client, user, signal)).filter((root) => intersect(root, spanOf(prefix)));
     if (roots.length === 0 && prefix !== "") throw error;
     return within(roots);
   }
@@ -95,20 +112,17 @@ async function withPermissionFallback<T>(
 async function listKeys(context: RequestContext): Promise<KeyPage> {
   const { client, query, signal } = context;
   const prefix = textToKey(query.get("prefix") ?? "");
-  const { from, to } = spanOf(prefix);
-  const read = async (): Promise<KeyPage> => {
-    const span = { from: optionalIdIn(context, "from") ?? from, to };
-    const { keys, count } = await readKeys(client, span, { limit: maxPageSize, signal });
-    return { keys: keys.map(named), ...(keys.length < count ? { next: keyId(after(keys.at(-1)!)) } : {}) };
-  };
-  return withPermissionFallback(context, prefix, read, async (roots) => {
+  const rest = { from: optionalIdIn(context, "from") ?? prefix, to: spanOf(prefix).to };
+  const read = async (spans: readonly KeySpan[]): Promise<KeyPage> => {
     const keys: ByteString[] = [];
-    for (const root of roots) {
-      const limit = maxPageSize - keys.length;
-      if (limit > 0) keys.push(...(await readKeys(client, spanOfRoot(root), { limit, signal })).keys);
+    for (const span of spans) {
+      const page = await readKeys(client, span, { limit: maxPageSize - keys.length, signal });
+      keys.push(...page.keys);
+      if (page.keys.length < page.count) return { keys: keys.map(named), next: keyId(after(keys.at(-1)!)) };
     }
     return { keys: keys.map(named) };
-  });
+  };
+  return withPermissionFallback(context, prefix, () => read([rest]), (roots) => read(readableSpans(roots, rest)));
 }
 
 async function countPrefix(context: RequestContext): Promise<PrefixSize> {
@@ -129,7 +143,7 @@ async function* searchIn(context: RequestContext, text: ByteString, prefix: Byte
     context,
     prefix,
     async () => [await measure(client, spanOf(prefix), signal)],
-    (roots) => Promise.all(roots.map((root) => measure(client, spanOfRoot(root), signal))),
+    (roots) => Promise.all(readableSpans(roots, spanOf(prefix)).map((span) => measure(client, span, signal))),
   );
   yield* searchNames(client, text, ranges, signal);
 }
@@ -146,14 +160,19 @@ async function getKey(context: RequestContext): Promise<StoredKey> {
 
 async function getRevision(context: RequestContext): Promise<KeyRevision> {
   const [key] = await context.client.kv.keys(bytesOf(nonEmpty(idIn(context, "key"))), { signal: context.signal });
-  return { revision: Number(key?.modRevision ?? 0n) };
+  const remaining = await readRemaining(context.client, key?.leaseId ?? 0n, context.signal);
+  return { revision: Number(key?.modRevision ?? 0n), ...remaining };
 }
 
-function getHistory(context: RequestContext): Promise<KeyHistory> {
-  const maxBytes = 4 * 1024 * 1024;
-  const onlySinceCreation = !context.query.has("all");
-  const key = bytesOf(nonEmpty(idIn(context, "key")));
-  return readHistory(context.client, key, { signal: context.signal, maxBytes, onlySinceCreation });
+/** `until` is the newest revision of the page. `all` also searches all revisions for the earlier lives of the key. */
+async function getHistory(context: RequestContext): Promise<KeyHistory> {
+  const { client, query, signal } = context;
+  const key = nonEmpty(idIn(context, "key"));
+  const until = BigInt(validate(revisionSchema, Number(query.get("until"))));
+  const search = query.has("all") ? { fullSearchTimeoutMs: historyTimeoutMs } : { onlySinceCreation: true };
+  const options = { signal, maxBytes: maxHistoryBytes, until, ...search };
+  const history = await readHistory(client, bytesOf(key), options).catch(ignoreCodes("COMPACTED"));
+  return history ?? { key: named(key).name, versions: [], before: "compacted" };
 }
 
 async function put({ client, body, signal }: RequestContext): Promise<PutResponse> {

@@ -1,10 +1,10 @@
 // API route for the cluster overview. All users share one health monitor, which runs with one user's credentials, so
 // each user is authorized separately before seeing its data.
 import { type Client, QuorateError } from "../../../sdk/index.ts";
-import { isDenied } from "../../../sdk/internal.ts";
-import { bySeverity, checkServiceConfigs, type Finding, finding } from "../../diagnostics/index.ts";
+import { bySeverity, type Finding, finding } from "../../diagnostics/index.ts";
 import { ApiError } from "../http/api-error.ts";
 import type { Route } from "../http/routes.ts";
+import { findConfigProblems } from "../live/config-problems.ts";
 import type { Overview } from "../shared/overview.ts";
 import { translateAll } from "./explanations.ts";
 
@@ -17,7 +17,7 @@ export const overviewRoutes: readonly Route[] = [
       const { findings, ...status } = await health.snapshot(client);
       // During an outage, the page must not wait for a read.
       const hasLeader = status.members.some(({ role }) => role === "leader");
-      const configFindings = hasLeader ? await checkConfigs(client, clock.nowMs()) : [];
+      const configFindings = hasLeader ? await checkConfigs(client, user, clock.nowMs()) : [];
       return { ...status, findings: translateAll([...findings, ...configFindings].sort(bySeverity), language) };
     },
   },
@@ -30,12 +30,12 @@ const configCheckTtlMs = 5_000;
 const configChecks = new WeakMap<Client, { readonly atMs: number; readonly findings: Promise<readonly Finding[]> }>();
 
 /** Reads keys, so it uses the user's own permissions instead of the shared monitor. */
-function checkConfigs(client: Client, nowMs: number): Promise<readonly Finding[]> {
+function checkConfigs(client: Client, user: string | undefined, nowMs: number): Promise<readonly Finding[]> {
   const last = configChecks.get(client);
   if (last !== undefined && nowMs - last.atMs < configCheckTtlMs) return last.findings;
-  const findings = checkServiceConfigs(client, {}, { timeout: readTimeoutMs }).catch((error: Error) =>
-    // A user who may read only some services finds their reports on their pages.
-    isDenied(error) ? [] : [finding("note", "config.unread", { reason: error.message })],
+  const findings = findConfigProblems({ client, user }, "", { signal: AbortSignal.timeout(readTimeoutMs) }).then(
+    (found) => found.findings,
+    (error: Error) => [finding("note", "config.unread", { reason: error.message })],
   );
   configChecks.set(client, { atMs: nowMs, findings });
   return findings;

@@ -7,12 +7,12 @@ import { formatLeaseId, isDenied } from "../../../sdk/internal.ts";
 import type { Clock } from "../../../server/lib/clock.ts";
 import { fieldsOf } from "../../../server/lib/json-fields.ts";
 import { sleep } from "../../../server/lib/sleep.ts";
-import { checkServiceConfigs } from "../../diagnostics/index.ts";
 import { ApiError } from "../http/api-error.ts";
 import type { RequestContext, Route } from "../http/routes.ts";
 import { validate } from "../http/validate.ts";
 import type { ChangeSet } from "../live/change-set.ts";
-import { acquireServiceView, acquireViewOf, type ServiceView } from "../live/service-view.ts";
+import { findConfigProblems } from "../live/config-problems.ts";
+import { acquireServiceView, acquireViewOf, identityOf, maxDepartures, type ServiceView } from "../live/service-view.ts";
 import { readablePrefixes } from "../rbac/readable-roots.ts";
 import type { Explanation } from "../shared/explanation.ts";
 import type {
@@ -85,9 +85,10 @@ export const serviceRoutes: readonly Route[] = [
   {
     method: "GET",
     path: "/config-problems",
-    async read({ client, signal, query, language }): Promise<Explanation> {
-      const findings = await checkServiceConfigs(client, { startsWith: query.get("prefix") ?? "" }, { signal });
-      return { findings: translateAll(findings, language) };
+    async read(context): Promise<Explanation> {
+      const { signal, query, language } = context;
+      const { findings, isPartial } = await findConfigProblems(context, query.get("prefix") ?? "", { signal });
+      return { findings: translateAll(findings, language), ...(isPartial && { isPartial }) };
     },
   },
   drainRoute("/instances/drain", "drain"),
@@ -115,16 +116,15 @@ async function* streamServiceList(
   { clock, signal }: WaitOptions,
 ): AsyncGenerator<ServiceListUpdate> {
   const { catalog } = view;
-  const { services } = catalog;
-  const shown = new Set(services.slice(0, maxServices));
+  const shown = new Set(view.services.slice(0, maxServices));
   const row = (name: string): ServiceRow => toServiceRow(view, name, clock);
   const update = (isWhole: boolean, names: Iterable<string>): ServiceListUpdate => {
     const known = [...names].filter((name) => shown.has(name));
     return {
       isWhole,
-      services: known.filter((name) => catalog.mergedInstances(name).length > 0).map(row),
-      gone: known.filter((name) => catalog.mergedInstances(name).length === 0),
-      omitted: Math.max(0, catalog.services.length - shown.size),
+      services: known.filter((name) => view.has(name)).map(row),
+      gone: known.filter((name) => !view.has(name)),
+      omitted: shown.size < maxServices ? 0 : Math.max(0, view.services.length - shown.size),
       staleMs: catalog.staleForMs(),
     };
   };
@@ -177,27 +177,30 @@ function changeOf(view: ServiceView, name: string, endpoints: readonly ServiceEn
 }
 
 async function serviceUpdate(view: ServiceView, name: string, clock: Clock): Promise<ServiceUpdate> {
-  // Read departures first. Otherwise an instance that is removed during `inspect` could appear in both lists.
-  const departures = view.departures(name);
+  const seen = view.departures(name);
   const instances = await view.inspect(name);
+  // An instance that is being drained has left the catalog, but not the service.
+  const present = new Set(instances.map(identityOf));
+  const departures = seen.filter(({ instance, how }) => how === "vanished" || !present.has(identityOf(instance)));
   const nowMs = clock.nowMs();
   return {
     instances: shownInstances(instances).map((instance) => toInstanceRow(instance, clock.wallMs())),
     versions: sharesOf(instances.map(({ metadata }) => versionOf(metadata))),
     omitted: Math.max(0, instances.length - maxInstances),
     isCheckerMissing: instances.some(({ isCheckerMissing }) => isCheckerMissing),
-    departures: departures.map(({ endpoint, isDeregistered, atMs, revision }): Departure => {
-      const { address, id, metadata, zone } = endpoint;
+    departures: departures.map(({ instance, how, atMs, revision }): Departure => {
+      const { address, id, metadata, zone } = instance;
       return {
         address,
         id,
         version: versionOf(metadata),
         zone: truncate(zone),
-        how: isDeregistered ? "deregistered" : "vanished",
+        how,
         goneMs: nowMs - atMs,
         revision: revision.toString(),
       };
     }),
+    hasEarlierDepartures: seen.length === maxDepartures,
     watchedMs: nowMs - view.sinceMs,
     staleMs: view.catalog.staleForMs(),
   };

@@ -1,7 +1,7 @@
 // Polls member status and metrics at a fixed interval, regardless of how many browsers are connected. Polling starts
 // with the first request and continues for a while after the last one, so a reopened page has recent history.
 
-import type { Client } from "../../../sdk/index.ts";
+import { type Client, QuorateError } from "../../../sdk/index.ts";
 import type { TlsSource } from "../../../sdk/internal.ts";
 import type { Clock } from "../../../server/lib/clock.ts";
 import type { Logger } from "../../../server/lib/logger.ts";
@@ -67,6 +67,10 @@ export class HealthMonitor {
   #members: MemberClients | undefined;
   /** True if members are reachable but all of them reject the status request. */
   #isRejected = false;
+  /** Set if the cluster has refused the credentials of the last poll, which then says nothing about its health. */
+  #refusal: QuorateError | undefined;
+  /** The first poll with credentials that have replaced unusable ones. */
+  #catchUp: Promise<void> | undefined;
   #probes: (EndpointProbes & { readonly of: string; readonly atMs: number }) | undefined;
   #findings: readonly Finding[] = [];
   #requestedAtMs = 0;
@@ -79,20 +83,37 @@ export class HealthMonitor {
     this.#intervals = { ...defaultIntervals, ...intervals };
   }
 
-  /** Returns the current cluster health. The first call waits for the first poll. */
+  /**
+   * Returns the current cluster health. The first call waits for the first poll.
+   *
+   * @throws {QuorateError} If the cluster refuses the credentials of `client`.
+   */
   async snapshot(client: Client): Promise<Health> {
     this.#requestedAtMs = this.#clock.nowMs();
     // Switch to the caller's client if the previous one was closed by a logout or lost its permissions.
-    const origin = this.#isRejected ? undefined : this.#members?.origin;
-    if (this.#members === undefined || origin === undefined || origin.state === "closed") {
+    const hasPaused = this.#members !== undefined && !this.#canPoll();
+    if (this.#members === undefined || hasPaused || this.#isRejected) {
       void this.#members?.close();
       this.#isRejected = false;
+      this.#refusal = undefined;
       this.#members = new MemberClients(client);
     }
+    if (hasPaused && this.#run !== undefined) this.#catchUp = this.#poll(this.#run.record);
     this.#run ??= this.#start();
     const { record, firstPoll } = this.#run;
-    await firstPoll;
+    await Promise.all([firstPoll, this.#catchUp]).finally(() => {
+      this.#catchUp = undefined;
+    });
+    if (this.#refusal !== undefined) {
+      // The error ends the caller's session, so it must be about the caller's own credentials.
+      if (this.#members?.origin === client) throw this.#refusal;
+      return this.snapshot(client);
+    }
     return { ...record.snapshot(this.#clock.nowMs()), findings: this.#findings };
+  }
+
+  #canPoll(): boolean {
+    return this.#refusal === undefined && this.#members?.origin.state !== "closed";
   }
 
   async close(): Promise<void> {
@@ -113,7 +134,7 @@ export class HealthMonitor {
       await firstPoll;
       await sleep(this.#clock, secondPollDelayMs, signal);
       while (!signal.aborted && this.#clock.nowMs() - this.#requestedAtMs < retentionMs) {
-        if (this.#members?.origin.state !== "closed") await this.#poll(record);
+        if (this.#canPoll()) await this.#poll(record);
         await sleep(this.#clock, intervalMs, signal);
       }
     } catch (error) {
@@ -140,7 +161,11 @@ export class HealthMonitor {
     const report = withKnownMembers(await reportCluster(members.origin, options), record.report);
     const probes = await this.#checkEnvironment(report, options);
     // The client was closed during the poll. Discard the report: its failures are not member outages.
-    if (members.origin.state === "closed" && record.report !== undefined) return;
+    const isReplaced = members !== this.#members;
+    if ((isReplaced || members.origin.state === "closed") && record.report !== undefined) return;
+    const refusal = refusalIn(report);
+    if (!isReplaced) this.#refusal = refusal;
+    if (refusal !== undefined) return;
     const reachable = report.members.filter(({ endpoint }) => endpoint !== undefined);
     const responding = reachable.filter(({ status }) => status !== undefined);
     members.keep(new Set(responding.map(({ endpoint }) => endpoint!)));
@@ -164,6 +189,18 @@ export class HealthMonitor {
     this.#probes = { ...probes, of, atMs: this.#clock.nowMs() };
     return probes;
   }
+}
+
+const refusalCodes = ["AUTH_FAILED", "UNAUTHENTICATED", "PERMISSION_DENIED"] as const;
+
+/** Returns the error if the report has no status because the cluster has refused the credentials. */
+function refusalIn({ failure, members, deadEndpoints }: ClusterReport): QuorateError | undefined {
+  if (members.some(({ status }) => status !== undefined)) return undefined;
+  for (const found of [failure, ...[...members, ...deadEndpoints].map((probed) => probed.failure)]) {
+    const code = refusalCodes.find((one) => one === found?.code);
+    if (code !== undefined) return new QuorateError(code, `failed to read the cluster status: ${found?.reason}`);
+  }
+  return undefined;
 }
 
 /**

@@ -14,6 +14,8 @@ export interface Children {
 
 export interface ChildrenOptions {
   readonly from?: ByteString | undefined;
+  /** Default: the end of the prefix. */
+  readonly to?: ByteString | undefined;
   readonly limit: number;
   readonly signal: AbortSignal;
   /** A remainder with more keys than this is split. Default: 20,000, which a member counts in about a millisecond. */
@@ -35,7 +37,7 @@ export async function readChildren(client: Client, prefix: ByteString, options: 
   const { from, to } = spanOf(prefix);
   const children: ByteString[] = [];
   /** Stack of ranges that have not been scanned yet. */
-  const pending: Subrange[] = [{ from: options.from ?? from, to, count: Number.POSITIVE_INFINITY }];
+  const pending: Subrange[] = [{ from: options.from ?? from, to: options.to ?? to, count: Number.POSITIVE_INFINITY }];
   let page = Math.min(maxPageSize, Math.max(minPageSize, limit));
   for (let subrange = pending.pop(); subrange !== undefined; subrange = pending.pop()) {
     const { keys, count } = await readKeys(client, subrange, { limit: page, signal });

@@ -16,6 +16,13 @@ export const spanOf = (prefix: ByteString): KeySpan => ({ from: prefix, to: endO
 /** Returns the smallest key greater than `key`. */
 export const after = (key: ByteString): ByteString => `${key}\0`;
 
+/** Returns `undefined` if the spans have no key in common. */
+export function intersect(a: KeySpan, b: KeySpan): KeySpan | undefined {
+  const from = a.from > b.from ? a.from : b.from;
+  const to = a.to === undefined || (b.to !== undefined && b.to < a.to) ? b.to : a.to;
+  return to !== undefined && to <= from ? undefined : { from, to };
+}
+
 const zero = new Uint8Array(1);
 
 export const toWire = ({ from, to }: KeySpan): { readonly key: Uint8Array; readonly rangeEnd: Uint8Array } => ({

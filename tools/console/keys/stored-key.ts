@@ -17,12 +17,18 @@ export async function readStoredKey(
 ): Promise<StoredKey | undefined> {
   const found = await client.kv.get(bytesOf(key), { codec: bytesCodec, signal });
   if (found === undefined) return undefined;
-  if (found.leaseId === 0n) return storedKey(found);
+  return { ...storedKey(found), ...(await readRemaining(client, found.leaseId, signal)) };
+}
+
+export async function readRemaining(
+  client: Client,
+  leaseId: bigint,
+  signal: AbortSignal,
+): Promise<Pick<StoredKey, "leaseRemainingMs">> {
+  if (leaseId === 0n) return {};
   // The lease may have expired, or have other keys that the user cannot read. Return the key without a TTL.
-  const lease = await client.lease
-    .timeToLive(found.leaseId, { signal })
-    .catch(ignoreCodes("PERMISSION_DENIED", "LEASE_NOT_FOUND"));
-  return { ...storedKey(found), ...(lease && { leaseRemainingMs: lease.remainingMs }) };
+  const lease = await client.lease.timeToLive(leaseId, { signal }).catch(ignoreCodes("PERMISSION_DENIED", "LEASE_NOT_FOUND"));
+  return lease === undefined ? {} : { leaseRemainingMs: lease.remainingMs };
 }
 
 export function storedKey(kv: KeyValue<Uint8Array>): StoredKey {

@@ -9,25 +9,37 @@ import {
   inspectLeasedInstances,
   type LeasedInstance,
   Registry,
-  type ServiceEndpoint,
+  type ServiceInstance,
 } from "../../../recipes/internal.ts";
 import type { Client } from "../../../sdk/index.ts";
 import { isDenied } from "../../../sdk/internal.ts";
 import type { Clock } from "../../../server/lib/clock.ts";
 import { toApiError } from "../http/api-error.ts";
+import type { Departure } from "../shared/services.ts";
 import { ChangeSet } from "./change-set.ts";
 import { type PooledView, ViewPool } from "./view-pool.ts";
 
 /** An instance whose removal the console observed. */
 export interface SeenDeparture {
-  readonly endpoint: ServiceEndpoint;
-  readonly isDeregistered: boolean;
+  readonly instance: ServiceInstance;
+  readonly how: Departure["how"];
   /** Monotonic time on the console's clock. */
   readonly atMs: number;
   readonly revision: bigint;
 }
 
-const maxDepartures = 50;
+/** The instances of a service after a change. */
+interface Seen {
+  readonly instances: readonly ServiceInstance[];
+  /** The instances that share an ID have one place, which is what the catalog reports as vanished. */
+  readonly placesById: ReadonlyMap<string, string>;
+}
+
+/** Tells a process from its successor at the same address. */
+export const identityOf = ({ key, registrationId, leaseId }: ServiceInstance): string =>
+  registrationId ?? `${leaseId} ${key}`;
+
+export const maxDepartures = 50;
 const maxTotalDepartures = 5_000;
 /** How long the result of `inspect` is cached and shared between requests. */
 const freshMs = 1_000;
@@ -42,7 +54,7 @@ export class ServiceView implements PooledView {
   readonly #registry: Registry;
   readonly #clock: Clock;
   readonly #listeners = new Set<ChangeSet>();
-  readonly #before = new Map<string, readonly ServiceEndpoint[]>();
+  readonly #before = new Map<string, Seen>();
   readonly #changedAtMs = new Map<string, number>();
   /** Ordered by the time of each service's latest departure, oldest first. */
   readonly #departures = new Map<string, SeenDeparture[]>();
@@ -57,7 +69,7 @@ export class ServiceView implements PooledView {
     this.catalog = catalog;
     this.#clock = clock;
     this.sinceMs = clock.nowMs();
-    for (const name of catalog.services) this.#before.set(name, catalog.mergedInstances(name));
+    for (const name of catalog.services) this.#before.set(name, this.#see(name));
     catalog.on("change", (change) => this.#onChange(change));
   }
 
@@ -72,6 +84,15 @@ export class ServiceView implements PooledView {
     const changes = new ChangeSet();
     this.#listeners.add(changes);
     return Object.assign(changes, { [Symbol.dispose]: () => void this.#listeners.delete(changes) });
+  }
+
+  /** The sorted names of the services that have instances, or whose last instance the view saw leave. */
+  get services(): readonly string[] {
+    return [...new Set([...this.#before.keys(), ...this.#departures.keys()])].sort();
+  }
+
+  has(service: string): boolean {
+    return this.#before.has(service) || this.#departures.has(service);
   }
 
   /** Returns when the service last changed, or `undefined` if no change was observed. */
@@ -114,46 +135,70 @@ export class ServiceView implements PooledView {
     for (const listener of this.#listeners) listener.add(names);
   }
 
+  #see(service: string): Seen {
+    const placesById = new Map(this.catalog.mergedInstances(service).map(({ id, key }) => [id, key]));
+    return { instances: this.catalog.instances(service), placesById };
+  }
+
   #onChange({ services, deltas }: CatalogChange): void {
-    const nowMs = this.#clock.nowMs();
+    const atMs = this.#clock.nowMs();
     for (const [name, { vanished, revision }] of deltas) {
       this.#inspections.delete(name);
-      // An instance that turns unhealthy or is drained has not left.
-      const endpoints = this.catalog.mergedInstances(name);
-      const presentKeys = new Set(endpoints.map(({ key }) => key));
-      const gone = (this.#before.get(name) ?? []).filter(({ key }) => !presentKeys.has(key));
-      if (endpoints.length === 0) this.#before.delete(name);
-      else this.#before.set(name, endpoints);
+      const [before, after] = [this.#before.get(name), this.#see(name)];
+      if (after.instances.length === 0) this.#before.delete(name);
+      else this.#before.set(name, after);
       this.#changedAtMs.delete(name);
-      this.#changedAtMs.set(name, nowMs);
-      for (const endpoint of gone) {
-        this.#record(name, { endpoint, isDeregistered: !vanished.has(endpoint.key), atMs: nowMs, revision });
-      }
+      this.#changedAtMs.set(name, atMs);
+      const left = before === undefined ? [] : findDepartures(before, after, vanished);
+      this.#record(name, left.map((departure) => ({ ...departure, atMs, revision })), after);
     }
-    this.#evict();
-    this.#notify(services);
+    this.#notify([...services, ...this.#evict()]);
   }
 
-  #record(service: string, departure: SeenDeparture): void {
-    const earlier = this.#departures.get(service) ?? [];
-    this.#departures.delete(service);
-    const entry = [departure, ...earlier].slice(0, maxDepartures);
-    this.#departures.set(service, entry);
-    this.#totalDepartures += entry.length - earlier.length;
+  #record(service: string, left: readonly SeenDeparture[], after: Seen): void {
+    const earlier = this.departures(service);
+    if (left.length + earlier.length === 0) return;
+    // A drain, a resumption or a failed check removes one key before it writes another. That instance has not left.
+    const present = new Set(after.instances.map(identityOf));
+    const kept = earlier.filter(({ instance, how }) => how === "vanished" || !present.has(identityOf(instance)));
+    const all = [...left, ...kept].slice(0, maxDepartures);
+    if (left.length > 0 || all.length === 0) this.#departures.delete(service);
+    if (all.length > 0) this.#departures.set(service, all);
+    this.#totalDepartures += all.length - earlier.length;
   }
 
-  /** Evicts the oldest history, so that service churn does not grow memory without bound. */
-  #evict(): void {
+  /** Evicts the oldest history, so that service churn does not grow memory without bound. Returns the affected services. */
+  #evict(): readonly string[] {
+    const evicted: string[] = [];
     for (const [service, departures] of this.#departures) {
       if (this.#totalDepartures <= maxTotalDepartures) break;
       this.#departures.delete(service);
       this.#totalDepartures -= departures.length;
+      evicted.push(service);
     }
     for (const name of this.#changedAtMs.keys()) {
       if (this.#changedAtMs.size <= this.#before.size + maxTotalDepartures) break;
       if (!this.#before.has(name)) this.#changedAtMs.delete(name);
     }
+    return evicted;
   }
+}
+
+/**
+ * The catalog tells an orderly removal from an expiry only for an address that loses its one routed instance. The key of a
+ * drained or unhealthy instance is deleted in the same way by a shutdown and by the expiry of its lease.
+ */
+function findDepartures(before: Seen, after: Seen, vanished: ReadonlySet<string>): Pick<SeenDeparture, "instance" | "how">[] {
+  const present = new Set(after.instances.map(identityOf));
+  const byId = Map.groupBy(before.instances, ({ id }) => id);
+  return before.instances
+    .filter((instance) => !present.has(identityOf(instance)))
+    .map((instance) => {
+      const { id, state } = instance;
+      const isAlone = byId.get(id)!.length === 1 && !after.placesById.has(id);
+      if (state !== "listed" || !isAlone) return { instance, how: "unknown" };
+      return { instance, how: vanished.has(before.placesById.get(id)!) ? "vanished" : "deregistered" };
+    });
 }
 
 const views = new ViewPool((client, prefix, clock) => ServiceView.start(client, prefix, clock));

@@ -1,47 +1,66 @@
-// Computes the keys and prefixes that a non-root user can read. etcd lets every user query their own user record and
-// roles.
+// Computes the keys that a non-root user can read. etcd lets every user query their own user record and roles.
 import type { Client } from "../../../sdk/index.ts";
 import type { ByteString } from "../../../server/lib/byte-string.ts";
 import { byteStringFrom, bytesOf } from "../../../server/lib/byte-string.ts";
 import { keyOf } from "../keys/key-id.ts";
-import { after, type KeySpan, spanOf } from "../keys/key-span.ts";
+import { after, intersect, type KeySpan, spanOf } from "../keys/key-span.ts";
+import type { Permission } from "../shared/rbac.ts";
 import { readRbacState } from "./read-state.ts";
 
-export interface Root {
-  readonly key: ByteString;
-  /** True if `key` is a prefix, false if it is a single key. */
-  readonly isPrefix: boolean;
+/** The keys of one permission. */
+export interface Root extends KeySpan {
+  readonly scope: "key" | "prefix" | "range";
 }
 
-export const spanOfRoot = ({ key, isPrefix }: Root): KeySpan =>
-  isPrefix ? spanOf(key) : { from: key, to: after(key) };
-
 /**
- * Returns the user's readable keys and prefixes, sorted, omitting those covered by another prefix. A range that is not
- * a prefix is represented by its start key. Permissions are absolute, and the result is relative to the client's namespace.
+ * Returns what the user can read, sorted, omitting what another root covers. Ranges may overlap other roots in part.
+ * Permissions are absolute, and the result is relative to the client's namespace.
  */
 export async function readableRoots(client: Client, user: string, signal: AbortSignal): Promise<readonly Root[]> {
   const { roles } = await readRbacState(client, user, signal);
   const namespace = byteStringFrom(Buffer.from(client.namespace));
-  const roots = roles
+  const spans = roles
     .flatMap(({ permissions }) => permissions)
     .filter(({ access }) => access !== "write")
-    .map(({ scope, key }): Root => ({ key: keyOf(key.id), isPrefix: scope === "prefix" }))
-    .flatMap(({ key, isPrefix }): Root[] => {
-      if (isPrefix && namespace.startsWith(key)) return [{ key: "", isPrefix }];
-      return key.startsWith(namespace) && key !== namespace ? [{ key: key.slice(namespace.length), isPrefix }] : [];
-    })
-    .sort((a, b) => (a.key < b.key || (a.key === b.key && a.isPrefix) ? -1 : 1));
-  const shown: Root[] = [];
-  for (const root of roots) {
-    const isCovered = shown.some(({ key, isPrefix }) => (isPrefix ? root.key.startsWith(key) : root.key === key));
-    if (!isCovered) shown.push(root);
+    .flatMap((permission) => intersect(spanOfPermission(permission), spanOf(namespace)) ?? [])
+    .map(({ from, to }) => ({
+      from: from.slice(namespace.length),
+      to: to?.startsWith(namespace) ? to.slice(namespace.length) : undefined,
+    }))
+    // The namespace itself is no key within it.
+    .filter(({ to }) => to !== after(""))
+    .sort((a, b) => (a.from < b.from || (a.from === b.from && endsAfter(a, b)) ? -1 : 1));
+  const roots: Root[] = [];
+  for (const span of spans) {
+    const last = roots.at(-1);
+    if (last === undefined || endsAfter(span, last)) roots.push({ ...span, scope: scopeOf(span) });
   }
-  return shown;
+  return roots;
 }
+
+function spanOfPermission({ scope, key, end }: Permission): KeySpan {
+  const [from, to] = [keyOf(key.id), keyOf(end.id)];
+  if (scope === "all") return spanOf("");
+  return { from, to: scope === "key" ? after(from) : to === "\0" ? undefined : to };
+}
+
+const endsAfter = (a: KeySpan, b: KeySpan): boolean => b.to !== undefined && (a.to === undefined || a.to > b.to);
+
+const scopeOf = ({ from, to }: KeySpan): Root["scope"] =>
+  to === after(from) ? "key" : to === spanOf(from).to ? "prefix" : "range";
+
+/** Returns the parts of `roots` that lie within `span`, in order and without overlaps. */
+export function readableSpans(roots: readonly Root[], span: KeySpan): readonly KeySpan[] {
+  return roots.flatMap((root, index) => {
+    const coveredTo = roots[index - 1]?.to ?? "";
+    return intersect({ from: coveredTo > root.from ? coveredTo : root.from, to: root.to }, span) ?? [];
+  });
+}
+
+export const keyText = (key: ByteString): string => Buffer.from(bytesOf(key)).toString();
 
 /** Returns the prefixes that `user` can read, decoded as UTF-8. */
 export async function readablePrefixes(client: Client, user: string, signal: AbortSignal): Promise<readonly string[]> {
   const roots = await readableRoots(client, user, signal);
-  return roots.filter(({ isPrefix }) => isPrefix).map(({ key }) => Buffer.from(bytesOf(key)).toString());
+  return roots.filter(({ scope }) => scope === "prefix").map(({ from }) => keyText(from));
 }

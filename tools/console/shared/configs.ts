@@ -45,6 +45,7 @@ export interface ConfigDetail {
   readonly instances: readonly ConfigInstanceRow[];
   /** Newest first. */
   readonly history: readonly ReleaseRow[];
+  readonly isHistoryTruncated: boolean;
 }
 
 export interface ReleaseValues {

@@ -12,5 +12,7 @@ export interface TranslatedFinding {
 }
 
 export interface Explanation {
+  /** Set if permissions may have hidden some findings. */
+  readonly isPartial?: boolean;
   readonly findings: readonly TranslatedFinding[];
 }

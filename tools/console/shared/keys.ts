@@ -117,6 +117,6 @@ export interface KeyChange extends NamedKey {
 }
 
 /** The mod revision of a key, or 0 if the key does not exist. */
-export interface KeyRevision {
+export interface KeyRevision extends Pick<StoredKey, "leaseRemainingMs"> {
   readonly revision: number;
 }

@@ -7,7 +7,7 @@ export interface Share {
   readonly count: number;
 }
 
-/** A service with at least one instance. */
+/** A service that has instances, or whose last instance the console saw leave. */
 export interface ServiceRow {
   readonly name: string;
   /** Instances that receive traffic. Processes that share an address count as one. */
@@ -37,7 +37,7 @@ export interface ServiceListUpdate {
   /** True if `services` is the full list, false if it contains only changed services. */
   readonly isWhole: boolean;
   readonly services: readonly ServiceRow[];
-  /** Names of services whose last instance was removed. */
+  /** Names of services that have no instance, and whose removed instances the console has forgotten. */
   readonly gone: readonly string[];
   /** Number of services omitted because of the list limit. */
   readonly omitted: number;
@@ -117,8 +117,12 @@ export interface Departure {
   readonly id: string;
   readonly version?: string | undefined;
   readonly zone?: string | undefined;
-  /** `deregistered`: graceful deregistration. `vanished`: the lease expired or the key was deleted. */
-  readonly how: "deregistered" | "vanished";
+  /**
+   * - `deregistered`: the instance was marked as leaving, by its own shutdown or by a drain.
+   * - `vanished`: the lease expired or the key was deleted.
+   * - `unknown`: it received no traffic, or shared its address, so the two look the same.
+   */
+  readonly how: "deregistered" | "vanished" | "unknown";
   /** Time since removal. */
   readonly goneMs: number;
   readonly revision: string;
@@ -134,6 +138,8 @@ export interface ServiceUpdate {
   readonly isCheckerMissing: boolean;
   /** Most recent first. */
   readonly departures: readonly Departure[];
+  /** True if `departures` has reached its limit. */
+  readonly hasEarlierDepartures: boolean;
   /** How long the console has been watching the service. */
   readonly watchedMs: number;
   readonly staleMs: number;

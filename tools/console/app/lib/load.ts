@@ -1,8 +1,10 @@
-// Hooks that fetch, poll and stream API data. The last successful value is kept when a request fails.
+// Hooks that fetch, poll and stream API data. Data is polled unless it cannot change, and the last value is kept, with an
+// error, while requests fail or hang.
 import { signal } from "@preact/signals";
 import { useEffect, useRef, useState } from "preact/hooks";
 import { backoffMs } from "../../../../sdk/internal/backoff.ts";
-import { get, lines, loginCount, type RequestError, toRequestError } from "./api.ts";
+import { get, lines, loginCount, RequestError, type RequestOptions, toRequestError } from "./api.ts";
+import { texts } from "./language.ts";
 
 export interface Loaded<T> {
   /** The last successful response. */
@@ -14,33 +16,73 @@ export interface Loaded<T> {
   reload(): void;
 }
 
-/**
- * Fetches `path`, and refetches it every `intervalMs` while the tab is visible. An `undefined` path fetches nothing.
- * Changing the path discards the previous value.
- */
-export function useLoaded<T>(
-  path: string | undefined,
-  { intervalMs }: { readonly intervalMs?: number } = {},
+export interface LoadOptions {
+  /** The shortest pause between two requests. Default: 5 s. */
+  readonly intervalMs?: number;
+  /** The response cannot change, or the caller reloads it when it does. Only a failed request is repeated. */
+  readonly isFixed?: boolean;
+}
+
+const text = texts({ en: { slow: "waiting for a response" }, zh: { slow: "正在等待响应" } });
+
+/** A refresh that takes longer marks the value as stale. */
+const slowMs = 5_000;
+/** The pause is at least this many times the duration of a request, which bounds the load of an expensive one. */
+const pauseFactor = 4;
+/** The longest pause, and that after a denial, which the cluster may log. */
+const maxPauseMs = 30_000;
+
+/** Incremented to reload everything on the page. */
+export const refreshCount = signal(0);
+
+/** Polls `path` while the tab is visible. An `undefined` path fetches nothing. Changing it discards the previous value. */
+export const useLoaded = <T>(path: string | undefined, options: LoadOptions = {}): Loaded<T> =>
+  usePolled(path, (request) => get<T>(path!, request), options);
+
+/** Like {@link useLoaded}, for work that is more than one request. `id` identifies what `read` reads. */
+export function usePolled<T>(
+  id: string | undefined,
+  read: (request: RequestOptions) => Promise<T>,
+  { intervalMs = 5_000, isFixed = false }: LoadOptions = {},
 ): Loaded<T> {
-  const [state, setState] = useState<{ path?: string; value?: T; error?: RequestError; loadedAtMs: number }>({
+  const [state, setState] = useState<{ id?: string; value?: T; error?: RequestError; loadedAtMs: number }>({
     loadedAtMs: 0,
   });
   const [round, setRound] = useState(0);
-  const login = loginCount.value;
+  const [login, refresh] = [loginCount.value, refreshCount.value];
   useEffect(() => {
-    if (path === undefined) return;
+    if (id === undefined) return;
     const controller = new AbortController();
     const { signal } = controller;
     let timer: number | undefined;
-    const load = async (isBackground: boolean): Promise<void> => {
+    let lastTookMs = 0;
+    const markSlow = (): void =>
+      setState((old) => (old.id === id ? { error: new RequestError("SLOW", text().slow), ...old } : old));
+    /** Returns the pause before the next attempt. */
+    const attempt = async (isBackground: boolean): Promise<number | undefined> => {
+      const startMs = performance.now();
       try {
-        const value = await get<T>(path, { signal, isBackground });
-        if (!signal.aborted) setState({ path, value, loadedAtMs: Date.now() });
-      } catch (error) {
-        if (!signal.aborted)
-          setState((old) => ({ ...(old.path === path ? old : { loadedAtMs: 0 }), path, error: toRequestError(error) }));
+        const value = await read({ signal, isBackground });
+        if (!signal.aborted) setState({ id, value, loadedAtMs: Date.now() });
+        const tookMs = performance.now() - startMs;
+        // One slow request may have waited for an election. Only two in a row are expensive.
+        const costMs = Math.min(tookMs, lastTookMs);
+        lastTookMs = tookMs;
+        return isFixed ? undefined : Math.max(intervalMs, Math.min(maxPauseMs, pauseFactor * costMs));
+      } catch (reason) {
+        const error = toRequestError(reason);
+        // What the user may no longer read does not stay on the page.
+        const isDenied = error.code === "FORBIDDEN";
+        if (!signal.aborted) setState((old) => ({ ...(old.id === id && !isDenied ? old : { loadedAtMs: 0 }), id, error }));
+        if (isFixed && error.code === "NOT_FOUND") return undefined;
+        return isDenied ? maxPauseMs : intervalMs;
       }
-      if (intervalMs !== undefined && !signal.aborted) timer = window.setTimeout(again, intervalMs);
+    };
+    const load = async (isBackground: boolean): Promise<void> => {
+      timer = window.setTimeout(markSlow, slowMs);
+      const pauseMs = await attempt(isBackground);
+      window.clearTimeout(timer);
+      if (pauseMs !== undefined && !signal.aborted) timer = window.setTimeout(again, pauseMs);
     };
     const again = (): void => {
       if (document.hidden) document.addEventListener("visibilitychange", () => void load(true), { once: true, signal });
@@ -51,8 +93,8 @@ export function useLoaded<T>(
       controller.abort();
       window.clearTimeout(timer);
     };
-  }, [path, intervalMs, round, login]);
-  const isCurrent = state.path === path;
+  }, [id, intervalMs, isFixed, round, login, refresh]);
+  const isCurrent = state.id === id;
   return {
     value: isCurrent ? state.value : undefined,
     error: isCurrent ? state.error : undefined,

@@ -20,9 +20,16 @@ const units: readonly (readonly [unit: "day" | "hour" | "minute" | "second", ms:
 /** Formatters are cached because they are expensive to create, and tables format hundreds of ages per second. */
 const formats = new Map<string, Intl.NumberFormat>();
 
-/** Formats a duration in its largest unit, rounded down, such as "3 min" or "2 天". */
+/** Formats a duration, rounded down, such as "12 min" or "1 hr 59 min". Fewer than ten of a unit get a second unit. */
 export function duration(ms: number): string {
-  const [unit, unitMs] = units.find(([, size]) => Math.abs(ms) >= size) ?? units[units.length - 1]!;
+  const index = units.findIndex(([, size]) => Math.abs(ms) >= size);
+  const [first, second] = index === -1 ? units.slice(-1) : units.slice(index);
+  const restMs = Math.abs(ms) % first![1];
+  const hasSecond = second !== undefined && restMs >= second[1] && Math.abs(ms) < 10 * first![1];
+  return hasSecond ? `${inUnit(ms, first!)} ${inUnit(restMs, second)}` : inUnit(ms, first!);
+}
+
+function inUnit(ms: number, [unit, unitMs]: (typeof units)[number]): string {
   const name = `${language.value} ${unit}`;
   const format =
     formats.get(name) ?? new Intl.NumberFormat(language.value, { style: "unit", unit, unitDisplay: "short" });

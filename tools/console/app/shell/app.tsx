@@ -7,7 +7,7 @@ import { reconnectDelay } from "../lib/load.ts";
 import { Link, path } from "../lib/router.tsx";
 import { EmptyState } from "../ui/empty-state.tsx";
 import { Toasts } from "../ui/toasts.tsx";
-import { FooterControls, HeaderControls } from "./header-controls.tsx";
+import { FooterControls, HeaderControls, ReadOnlyHint } from "./header-controls.tsx";
 import { LoginDialog } from "./login-dialog.tsx";
 import { pages } from "./pages.ts";
 
@@ -93,6 +93,7 @@ export function App(): JSX.Element {
       </header>
       {/* Another user gets new components. After an expiry they are only hidden, so that their user can continue. */}
       <main id="content" key={state?.user} ref={content} tabIndex={-1} class={state?.isLoginRequired ? "locked" : undefined}>
+        <ReadOnlyHint />
         {!isKnown ? (
           <Waiting error={error} />
         ) : state.isLoginRequired && state.user === undefined ? null : entry === undefined ? (

@@ -33,18 +33,12 @@ const text = texts({
 });
 
 export function HeaderControls(): JSX.Element {
-  const { readOnly, readOnlyHint } = text();
   const state = session.value;
   return (
     <div class="account">
       {state?.namespace !== undefined && (
         <span class="badge" title={text().namespaceHint}>
           {text().namespace} <TruncatedText>{state.namespace}</TruncatedText>
-        </span>
-      )}
-      {state !== undefined && !state.canWrite && (
-        <span class="badge" title={readOnlyHint}>
-          {readOnly}
         </span>
       )}
       {state?.user !== undefined && (
@@ -56,6 +50,15 @@ export function HeaderControls(): JSX.Element {
         </>
       )}
     </div>
+  );
+}
+
+export function ReadOnlyHint(): JSX.Element | null {
+  if (session.value?.canWrite !== false) return null;
+  return (
+    <p class="quiet read-only">
+      <span class="badge">{text().readOnly}</span> {text().readOnlyHint}
+    </p>
   );
 }
 

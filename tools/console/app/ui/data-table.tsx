@@ -2,8 +2,8 @@ import type { ComponentChildren, JSX } from "preact";
 
 export interface Column<Row> {
   readonly title: string;
-  /** Shows the header only to screen readers. Used for columns of buttons. */
-  readonly isTitleHidden?: boolean;
+  /** The last column, if it holds buttons. It stays in view while the table scrolls, and only screen readers get its header. */
+  readonly isAction?: boolean;
   readonly isNumber?: boolean;
   /** Hides the column on narrow screens. */
   readonly isMinor?: boolean;
@@ -26,8 +26,8 @@ export interface DataTableProps<Row> {
 export function DataTable<Row>({ caption, columns, rows, empty, keyOf }: DataTableProps<Row>): JSX.Element {
   if (rows.length === 0 && empty !== undefined) return empty;
   const shown = columns.filter(({ isOmitted }) => !isOmitted);
-  const classOf = ({ isNumber, isMinor }: Column<Row>): string | undefined =>
-    [isNumber ? "number" : "", isMinor ? "minor" : ""].filter((name) => name !== "").join(" ") || undefined;
+  const classOf = ({ isNumber, isMinor, isAction }: Column<Row>): string | undefined =>
+    [isNumber ? "number" : "", isMinor ? "minor" : "", isAction ? "action" : ""].filter((name) => name !== "").join(" ") || undefined;
   return (
     // biome-ignore lint/a11y/noNoninteractiveTabindex: the table must be scrollable by keyboard
     <section class="table" aria-label={caption} tabIndex={0}>
@@ -37,7 +37,7 @@ export function DataTable<Row>({ caption, columns, rows, empty, keyOf }: DataTab
           <tr>
             {shown.map((column) => (
               <th key={column.title} scope="col" class={classOf(column)}>
-                {column.isTitleHidden ? <span class="hidden">{column.title}</span> : column.title}
+                {column.isAction ? <span class="hidden">{column.title}</span> : column.title}
               </th>
             ))}
           </tr>

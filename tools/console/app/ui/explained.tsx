@@ -1,5 +1,4 @@
-// Shows the output of `quorate explain` for a resource. It reads MVCC history, which is expensive, so it refreshes only
-// on request.
+// Shows the output of `quorate explain` for a resource.
 import type { JSX } from "preact";
 import type { ExplainedKind, Explanation } from "../../shared/explanation.ts";
 import { texts } from "../lib/language.ts";

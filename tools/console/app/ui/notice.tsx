@@ -19,6 +19,15 @@ export function Notice({ level, children }: NoticeProps): JSX.Element {
   );
 }
 
+/** Says that a result is incomplete, because of a limit or of the user's permissions. */
+export function PartialNotice({ children }: { readonly children: ComponentChildren }): JSX.Element {
+  return (
+    <div class="notice note partial" role="status">
+      {children}
+    </div>
+  );
+}
+
 const text = texts({
   en: {
     loading: "Loading…",

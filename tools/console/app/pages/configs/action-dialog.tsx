@@ -22,6 +22,7 @@ const text = texts({
     withdraw: {
       title: (version: number) => `Roll back version ${version}`,
       effect: "The instances that received this version return to the previous values.",
+      target: (version: number) => `This restores the values of version ${version}.`,
       confirm: "Roll back",
       done: "Rolled back",
     },
@@ -46,6 +47,7 @@ const text = texts({
     withdraw: {
       title: (version) => `回滚版本 ${version}`,
       effect: "已收到此版本的实例会恢复为之前的值。",
+      target: (version) => `将恢复版本 ${version} 的值。`,
       confirm: "回滚",
       done: "已回滚",
     },
@@ -69,6 +71,8 @@ export interface Action {
   readonly version: number;
   /** The stable version when the user chose the action. */
   readonly stableVersion: number;
+  /** The version whose values a withdrawal restores, if there is one. */
+  readonly previousVersion?: number | undefined;
 }
 
 export interface ActionDialogProps {
@@ -78,7 +82,7 @@ export interface ActionDialogProps {
 }
 
 export function ActionDialog({ name, action, onClose }: ActionDialogProps): JSX.Element {
-  const { kind, version, stableVersion } = action;
+  const { kind, version, stableVersion, previousVersion } = action;
   const [message, setMessage] = useState("");
   const { isBusy, error, send } = useMutation();
   const [secrets, setSecrets] = useState<Decision>();
@@ -102,10 +106,16 @@ export function ActionDialog({ name, action, onClose }: ActionDialogProps): JSX.
     onClose();
   };
   return (
-    <Dialog title={t[kind].title(version)} onClose={onClose} isWide={kind !== "withdraw"}>
+    <Dialog title={t[kind].title(version)} onClose={onClose} isWide>
       <form class="stack" onSubmit={(event) => void submit(event)}>
         <p>{t[kind].effect}</p>
         {kind !== "withdraw" && <VersionDiff name={name} from={stableVersion} to={version} />}
+        {previousVersion !== undefined && (
+          <>
+            <p>{t.withdraw.target(previousVersion)}</p>
+            <VersionDiff name={name} from={version} to={previousVersion} />
+          </>
+        )}
         {kind !== "promote" && (
           <Field label={t.reason}>
             <input value={message} onInput={({ currentTarget }) => setMessage(currentTarget.value)} />

@@ -82,7 +82,7 @@ export function ConfigPage({ name }: { readonly name: string }): JSX.Element {
         />
       )}
       {value?.rollout !== undefined && (
-        <Rollout name={name} rollout={value.rollout} stableVersion={stableVersion} onAction={setAction} />
+        <Rollout name={name} rollout={value.rollout} history={value.history} stableVersion={stableVersion} onAction={setAction} />
       )}
       {value !== undefined && <Instances instances={value.instances} />}
       {stableVersion > 0 && <Values name={name} version={stableVersion} />}
@@ -98,13 +98,18 @@ export function ConfigPage({ name }: { readonly name: string }): JSX.Element {
 interface RolloutProps {
   readonly name: string;
   readonly rollout: ConfigRollout;
+  readonly history: ConfigDetail["history"];
   readonly stableVersion: number;
   onAction(action: Action): void;
 }
 
-function Rollout({ name, rollout, stableVersion, onAction }: RolloutProps): JSX.Element {
+function Rollout({ name, rollout, history, stableVersion, onAction }: RolloutProps): JSX.Element {
   const { stage, verdict, reason } = rollout;
   const { version } = rollout.release;
+  const previousVersion =
+    stage === "canary"
+      ? stableVersion || undefined
+      : history.find((release) => release.version < version && release.state === "released")?.version;
   const t = text();
   const actions = session.value?.canWrite && (
     <div class="actions">
@@ -118,7 +123,7 @@ function Rollout({ name, rollout, stableVersion, onAction }: RolloutProps): JSX.
           {t.promote}
         </button>
       )}
-      <button type="button" class="danger" onClick={() => onAction({ kind: "withdraw", version, stableVersion })}>
+      <button type="button" class="danger" onClick={() => onAction({ kind: "withdraw", version, stableVersion, previousVersion })}>
         {t.withdraw}
       </button>
     </div>

@@ -8,7 +8,7 @@ import { useLoaded } from "../../lib/load.ts";
 import { Link, navigate, pathTo } from "../../lib/router.tsx";
 import { DataTable } from "../../ui/data-table.tsx";
 import { EmptyState } from "../../ui/empty-state.tsx";
-import { Progress } from "../../ui/notice.tsx";
+import { Progress, PartialNotice } from "../../ui/notice.tsx";
 import { Badge, Page, Section } from "../../ui/page.tsx";
 import { SearchField } from "../../ui/search-field.tsx";
 import { NameLink, TruncatedText } from "../../ui/truncated-text.tsx";
@@ -76,9 +76,9 @@ export function ConfigsPage({ rest }: { readonly rest: readonly string[] }): JSX
 }
 
 function Overview(): JSX.Element {
-  // Listing scans all keys under the prefix, so the list is neither polled nor reloaded on each keystroke.
+  // Listing scans all keys under the prefix, so the list is not reloaded on each keystroke.
   const [prefix, setPrefix] = useState("");
-  const { value, error, reload } = useLoaded<ConfigList>(`/configs?prefix=${encodeURIComponent(prefix)}`);
+  const { value, error, loadedAtMs, reload } = useLoaded<ConfigList>(`/configs?prefix=${encodeURIComponent(prefix)}`);
   const [search, setSearch] = useState("");
   const [isCreating, setCreating] = useState(false);
   const rows = value?.configs ?? [];
@@ -110,7 +110,7 @@ function Overview(): JSX.Element {
           <Link to={toPrefix("config/")}>{t.browse}</Link> · <Link to={toPrefix("")}>{t.browseAll}</Link>
         </p>
       </Section>
-      {(value === undefined || error !== undefined) && <Progress error={error} loadedAtMs={0} />}
+      <Progress error={error} loadedAtMs={value === undefined ? 0 : loadedAtMs} />
       {value?.configs.length === 0 && prefix === "" ? (
         <EmptyState
           title={t.none}
@@ -121,8 +121,8 @@ function Overview(): JSX.Element {
         value !== undefined &&
         (rows.length === 0 ? <EmptyState title={t.noMatch} /> : <ConfigTable rows={rows.slice(0, maxRows)} />)
       )}
-      {rows.length > maxRows && <small>{t.truncated}</small>}
-      {value?.isPartial && <small>{t.partial}</small>}
+      {rows.length > maxRows && <PartialNotice>{t.truncated}</PartialNotice>}
+      {value?.isPartial && <PartialNotice>{t.partial}</PartialNotice>}
       {isCreating && (
         <PublishDialog
           baseVersion={0}

@@ -7,6 +7,7 @@ import { texts } from "../../lib/language.ts";
 import { DataTable } from "../../ui/data-table.tsx";
 import { Dialog } from "../../ui/dialog.tsx";
 import { Field } from "../../ui/field.tsx";
+import { PartialNotice } from "../../ui/notice.tsx";
 import { Badge, Section } from "../../ui/page.tsx";
 import { TruncatedText } from "../../ui/truncated-text.tsx";
 import type { Action } from "./action-dialog.tsx";
@@ -30,6 +31,7 @@ const text = texts({
     restoreOf: (version: number) => `Restore version ${version}`,
     compare: "Compare with",
     nothing: "No values",
+    truncated: "Older releases are not shown. Run quorate config history to see them.",
   },
   zh: {
     title: "历史",
@@ -48,6 +50,7 @@ const text = texts({
     restoreOf: (version) => `恢复版本 ${version}`,
     compare: "对比版本",
     nothing: "空配置",
+    truncated: "更早的版本未显示。运行 quorate config history 可查看。",
   },
 });
 
@@ -59,7 +62,8 @@ export interface HistoryProps {
   onAction(action: Action): void;
 }
 
-export function History({ name, detail: { history, stable, rollout }, onAction }: HistoryProps): JSX.Element {
+export function History({ name, detail, onAction }: HistoryProps): JSX.Element {
+  const { history, isHistoryTruncated, stable, rollout } = detail;
   const [compared, setCompared] = useState<{ readonly from: number; readonly to: number }>();
   const stableVersion = stable?.version ?? 0;
   const canRestore = session.value?.canWrite && rollout?.stage !== "canary";
@@ -115,9 +119,10 @@ export function History({ name, detail: { history, stable, rollout }, onAction }
               </>
             ),
           },
-          { title: t.actions, isTitleHidden: true, cell: buttons },
+          { title: t.actions, isAction: true, cell: buttons },
         ]}
       />
+      {isHistoryTruncated && <PartialNotice>{t.truncated}</PartialNotice>}
       {compared !== undefined && (
         <Dialog title={t.changesOf(compared.to)} onClose={() => setCompared(undefined)} isWide>
           <div class="stack">

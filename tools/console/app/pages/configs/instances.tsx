@@ -4,6 +4,7 @@ import type { ConfigInstanceRow } from "../../../shared/configs.ts";
 import { texts } from "../../lib/language.ts";
 import { count } from "../../lib/number.ts";
 import { DataTable } from "../../ui/data-table.tsx";
+import { PartialNotice } from "../../ui/notice.tsx";
 import { Badge, Section } from "../../ui/page.tsx";
 import { TruncatedText } from "../../ui/truncated-text.tsx";
 
@@ -88,7 +89,7 @@ export function Instances({ instances }: { readonly instances: readonly ConfigIn
           },
         ]}
       />
-      {instances.length > maxRows && <small>{t.more(count(instances.length - maxRows))}</small>}
+      {instances.length > maxRows && <PartialNotice>{t.more(count(instances.length - maxRows))}</PartialNotice>}
     </Section>
   );
 }

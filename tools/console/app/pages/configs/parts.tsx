@@ -6,7 +6,7 @@ import { type Loaded, useLoaded } from "../../lib/load.ts";
 import { count } from "../../lib/number.ts";
 import { ago, now } from "../../lib/time.ts";
 import { DataTable } from "../../ui/data-table.tsx";
-import { Notice, Progress } from "../../ui/notice.tsx";
+import { Notice, Progress, PartialNotice } from "../../ui/notice.tsx";
 import { TruncatedText } from "../../ui/truncated-text.tsx";
 
 const text = texts({
@@ -40,7 +40,7 @@ export const configApi = (route: string, query: { readonly [name: string]: strin
 
 /** Loads the values of a release. Version 0 means no release, and loads nothing. */
 export const useValues = (name: string, version: number): Loaded<ReleaseValues> =>
-  useLoaded(version === 0 ? undefined : configApi("values", { name, version }));
+  useLoaded(version === 0 ? undefined : configApi("values", { name, version }), { isFixed: true });
 
 /** Shows the age of an ISO 8601 time. Another client wrote it, so it may be malformed. */
 export function Age({ time }: { readonly time: string }): JSX.Element {
@@ -54,7 +54,7 @@ export function Age({ time }: { readonly time: string }): JSX.Element {
 }
 
 export function VersionDiff(query: { readonly name: string; readonly from: number; readonly to: number }): JSX.Element {
-  const { value, error } = useLoaded<ConfigDiff>(configApi("diff", query));
+  const { value, error } = useLoaded<ConfigDiff>(configApi("diff", query), { isFixed: true });
   return value === undefined ? <Progress error={error} loadedAtMs={0} /> : <Differences diff={value} />;
 }
 
@@ -73,7 +73,7 @@ export function Differences({ diff: { differences } }: { readonly diff: ConfigDi
           { title: t.after, cell: ({ after }) => <Value value={after} level="good" /> },
         ]}
       />
-      {differences.length > maxRows && <small>{t.more(count(differences.length - maxRows))}</small>}
+      {differences.length > maxRows && <PartialNotice>{t.more(count(differences.length - maxRows))}</PartialNotice>}
     </>
   );
 }

@@ -9,7 +9,7 @@ import { duration, now } from "../../lib/time.ts";
 import { DataTable } from "../../ui/data-table.tsx";
 import { EmptyState } from "../../ui/empty-state.tsx";
 import { Explained } from "../../ui/explained.tsx";
-import { Progress } from "../../ui/notice.tsx";
+import { Progress, PartialNotice } from "../../ui/notice.tsx";
 import { Badge, Page, Section } from "../../ui/page.tsx";
 import { matcherOf, SearchField } from "../../ui/search-field.tsx";
 import { NameLink } from "../../ui/truncated-text.tsx";
@@ -132,8 +132,8 @@ function Overview(): JSX.Element {
       {locks.length > 0 && <LockTable rows={locks.slice(0, maxRows)} elapsedMs={now.value - loadedAtMs} />}
       {queues.length > 0 && <QueueTable rows={queues.slice(0, maxRows)} />}
       {shards.length > 0 && <ShardsTable rows={shards} />}
-      {value !== undefined && (value.isTruncated || locks.length > maxRows) && <small>{t.cut}</small>}
-      {value?.isHidden && <small>{t.hidden}</small>}
+      {value !== undefined && (value.isTruncated || locks.length > maxRows) && <PartialNotice>{t.cut}</PartialNotice>}
+      {value?.isHidden && <PartialNotice>{t.hidden}</PartialNotice>}
     </Page>
   );
 }

@@ -10,7 +10,7 @@ import { ago, duration, now } from "../../lib/time.ts";
 import { type Column, DataTable } from "../../ui/data-table.tsx";
 import { EmptyState } from "../../ui/empty-state.tsx";
 import { Explained } from "../../ui/explained.tsx";
-import { Progress } from "../../ui/notice.tsx";
+import { Progress, PartialNotice } from "../../ui/notice.tsx";
 import { Badge, Breadcrumb, Page, Section } from "../../ui/page.tsx";
 import { ContenderName, HeldFor, kindName, WaitsFor } from "./contender.tsx";
 import { ReleaseDialog } from "./release-dialog.tsx";
@@ -141,7 +141,7 @@ function Line({ line, elapsedMs, onRelease }: LineProps): JSX.Element {
   };
   const action: Column<ContenderInfo> = {
     title: t.action,
-    isTitleHidden: true,
+    isAction: true,
     isOmitted: !session.value?.canWrite,
     cell: (contender) => (
       <button
@@ -189,7 +189,7 @@ function Line({ line, elapsedMs, onRelease }: LineProps): JSX.Element {
             expires,
           ]}
         />
-        {omitted > 0 && <small>{t.more(count(omitted))}</small>}
+        {omitted > 0 && <PartialNotice>{t.more(count(omitted))}</PartialNotice>}
       </Section>
     </>
   );

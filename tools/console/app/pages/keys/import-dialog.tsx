@@ -96,7 +96,8 @@ const sum = (a: Report, b: ImportResponse, progress: number): Report => ({
   counts: Object.fromEntries(kinds.map((kind) => [kind, a.counts[kind] + b.counts[kind]])) as Report["counts"],
   examples: [...a.examples, ...b.examples].slice(0, maxExamples),
   progress,
-  ...(b.end === undefined ? {} : { end: b.end }),
+  // The trailer need not be in the last chunk, and files that were joined have several.
+  ...((a.end ?? b.end) === undefined ? {} : { end: (a.end ?? 0) + (b.end ?? 0) }),
 });
 
 type Step = "choosing" | "comparing" | "reviewing" | "writing" | "finished";

@@ -5,8 +5,9 @@ import type { KeyId, NamedKey } from "../../../shared/keys.ts";
 import { texts } from "../../lib/language.ts";
 import { count, percent } from "../../lib/number.ts";
 import { navigate } from "../../lib/router.tsx";
+import { ago, now } from "../../lib/time.ts";
 import { Choice } from "../../ui/choice.tsx";
-import { Notice } from "../../ui/notice.tsx";
+import { PartialNotice } from "../../ui/notice.tsx";
 import { VirtualTree } from "../../ui/virtual-tree.tsx";
 import { type KeyRow, type KeyTree, rowKey } from "./key-tree.ts";
 import { toKey, toPrefix } from "./urls.ts";
@@ -26,6 +27,7 @@ const text = texts({
     noKeys: "No keys.",
     foundSoFar: (keys: number) => (keys === 1 ? "1 key found" : `${count(keys)} keys found`),
     searching: (share: number) => `${percent(share)} searched`,
+    searched: (age: string) => `Searched ${age}.`,
     stop: "Stop",
     stopped: "stopped",
     full: "Result limit reached; refine the search",
@@ -45,6 +47,7 @@ const text = texts({
     noKeys: "暂无键。",
     foundSoFar: (keys: number) => `找到 ${count(keys)} 个键`,
     searching: (share: number) => `已搜索 ${percent(share)}`,
+    searched: (age: string) => `搜索于 ${age}。`,
     stop: "停止",
     stopped: "已停止",
     full: "已达结果上限，请缩小搜索范围",
@@ -62,7 +65,6 @@ export interface KeyBrowserProps {
 export function KeyBrowser({ tree, selected }: KeyBrowserProps): JSX.Element {
   const [wanted, setWanted] = useState("");
   const [mode, setMode] = useState<SearchMode>("prefix");
-  useEffect(() => tree.start(), [tree]);
   useEffect(() => {
     if (selected !== undefined) tree.reveal(selected.id);
   }, [tree, selected?.id]);
@@ -102,7 +104,7 @@ function PrefixTree({ tree, selected }: KeyBrowserProps): JSX.Element {
   return (
     <>
       {root?.isLimited && (
-        <Notice level="note">{root.entries.length === 0 ? text().nothingToRead : text().limited}</Notice>
+        <PartialNotice>{root.entries.length === 0 ? text().nothingToRead : text().limited}</PartialNotice>
       )}
       {isEmpty && !root.isLimited && root.error === undefined && <p class="quiet">{text().noKeys}</p>}
       {isEmpty && root.error === undefined ? null : (
@@ -150,7 +152,7 @@ interface FoundProps {
 
 function Found({ wanted, mode, selected }: FoundProps): JSX.Element {
   const search = useSearch(wanted, mode);
-  const { keys, error, state, progress } = search;
+  const { keys, error, state, progress, startedAtMs } = search;
   const rows = keys.map((key) => ({ key: key.id, level: 1, isSelected: key.id === selected, named: key }));
   return (
     <>
@@ -164,10 +166,11 @@ function Found({ wanted, mode, selected }: FoundProps): JSX.Element {
             {text().foundSoFar(keys.length)}
             {state === "searching" && <> · {text().searching(progress)}</>}
             {state === "stopped" && <> · {text().stopped}</>}
-            {state === "full" && <> · {text().full}</>}
           </>
         ) : null}
       </div>
+      {state !== "searching" && <small>{text().searched(ago(Math.max(0, now.value - startedAtMs)))}</small>}
+      {state === "full" && <PartialNotice>{text().full}</PartialNotice>}
       {mode === "contains" && state === "searching" && (
         <div class="row">
           <progress aria-label={text().searching(progress)} value={progress} max={1} />

@@ -1,7 +1,7 @@
 // Revision history of a key, with a diff between two versions and restore.
 
 import type { JSX } from "preact";
-import { useState } from "preact/hooks";
+import { useRef, useState } from "preact/hooks";
 import type { KeyHistory, KeyId, KeyVersion, PutRequest } from "../../../shared/keys.ts";
 import { session } from "../../lib/api.ts";
 import { texts } from "../../lib/language.ts";
@@ -11,7 +11,7 @@ import { useMutation } from "../../lib/use-mutation.ts";
 import { type Column, DataTable } from "../../ui/data-table.tsx";
 import { ConfirmButtons, Dialog } from "../../ui/dialog.tsx";
 import { DiffView } from "../../ui/diff-view.tsx";
-import { ErrorNotice, Notice } from "../../ui/notice.tsx";
+import { ErrorNotice, Notice, PartialNotice } from "../../ui/notice.tsx";
 import { toast } from "../../ui/toasts.tsx";
 import { toEditable } from "./editable.ts";
 
@@ -42,6 +42,8 @@ const text = texts({
     changed: "The key was modified by another client. Close this dialog and review the current value.",
     restored: "Restored",
     loadEarlier: "Load versions from before the key was last created",
+    loadOlder: "Load older versions",
+    loading: "Loading…",
     before: {
       nothing: "End of history.",
       compacted: "Older revisions have been compacted.",
@@ -71,6 +73,8 @@ const text = texts({
     changed: "该键已被其他客户端修改。请关闭此对话框并查看当前值。",
     restored: "已恢复",
     loadEarlier: "加载该键最近一次创建之前的版本",
+    loadOlder: "加载更早的版本",
+    loading: "正在加载……",
     before: {
       nothing: "以上是全部历史。",
       compacted: "更早的修订版本已被压缩。",
@@ -89,32 +93,60 @@ export interface KeyHistoryViewProps {
   onRestored(): void;
 }
 
+/** Loads the newest versions, and older pages on request. */
+function useHistory(id: KeyId, revision: number | undefined) {
+  const pathOf = (query: Record<string, string>): string => `/keys/history?${new URLSearchParams({ key: id, ...query })}`;
+  // Earlier lives of the key are searched only on request, or if the key no longer exists.
+  const first = useLoaded<KeyHistory>(
+    revision === undefined ? undefined : pathOf({ now: String(revision), ...(revision === 0 && { all: "" }) }),
+    { isFixed: true },
+  );
+  // What was shown when the user asked for more.
+  const [extended, setExtended] = useState<readonly KeyVersion[]>([]);
+  const end = extended.at(-1)?.revision;
+  const older = useLoaded<KeyHistory>(end === undefined ? undefined : pathOf({ until: String(end - 1), all: "" }), {
+    isFixed: true,
+  });
+  // The table stays in place while a write reloads it.
+  const newest = useRef<KeyHistory>(undefined);
+  if (first.value !== undefined || first.error !== undefined) newest.current = first.value;
+  let history = newest.current;
+  const oldest = history?.versions.at(-1)?.revision ?? 0;
+  // After more than a page of writes, the older versions no longer join the newest.
+  const isJoined = end !== undefined && oldest <= extended[0]!.revision;
+  if (history !== undefined && isJoined) {
+    const rest = [...extended, ...(older.value?.versions ?? [])].filter((version) => version.revision < oldest);
+    history = { ...history, versions: [...history.versions, ...rest], before: older.value?.before ?? "more" };
+  }
+  return {
+    history,
+    error: first.error ?? older.error,
+    isLoading: revision !== undefined && (history === undefined || (isJoined && older.value === undefined)),
+    loadOlder: () => setExtended(history?.versions ?? []),
+  };
+}
+
 export function KeyHistoryView({ id, revision, onRestored }: KeyHistoryViewProps): JSX.Element {
   const [isOpen, setOpen] = useState(false);
   const wanted = isOpen || revision === 0;
-  const query = new URLSearchParams({ key: id, now: String(revision) });
-  const path = wanted && revision !== undefined ? `/keys/history?${query}` : undefined;
-  // Earlier generations of the key are loaded only on request, or if the key no longer exists.
-  const [isAll, setAll] = useState(false);
-  const life = useLoaded<KeyHistory>(path);
-  const all = useLoaded<KeyHistory>(path !== undefined && (isAll || revision === 0) ? `${path}&all` : undefined);
-  const value = all.value ?? life.value;
-  const { error, loadedAtMs } = all.error === undefined ? life : all;
+  const { history, error, isLoading, loadOlder } = useHistory(id, wanted ? revision : undefined);
+  const t = text();
   return (
     <details class="history" open={wanted} onToggle={({ currentTarget }) => setOpen(currentTarget.open)}>
-      <summary>{text().history}</summary>
-      <ErrorNotice error={error} loadedAtMs={loadedAtMs} />
-      {value !== undefined && value.versions.length > 0 && <Versions id={id} history={value} onRestored={onRestored} />}
-      {value !== undefined && (
-        <p class="quiet">
-          {value.before === "unknown" && all.value === undefined && !isAll && revision !== 0 ? (
-            <button type="button" onClick={() => setAll(true)}>
-              {text().loadEarlier}
-            </button>
-          ) : (
-            text().before[value.before]
-          )}
-        </p>
+      <summary>{t.history}</summary>
+      <ErrorNotice error={error} loadedAtMs={0} />
+      {history !== undefined && history.versions.length > 0 && <Versions id={id} history={history} onRestored={onRestored} />}
+      {isLoading || history === undefined ? (
+        error === undefined && <p class="quiet">{t.loading}</p>
+      ) : history.before === "more" || history.before === "unknown" ? (
+        <PartialNotice>
+          {t.before[history.before]}{" "}
+          <button type="button" onClick={loadOlder}>
+            {history.before === "more" ? t.loadOlder : t.loadEarlier}
+          </button>
+        </PartialNotice>
+      ) : (
+        <p class="quiet">{t.before[history.before]}</p>
       )}
     </details>
   );
@@ -130,7 +162,8 @@ function Versions({ id, history, onRestored }: VersionsProps): JSX.Element {
   const { versions } = history;
   const puts = versions.filter((version) => version.kind === "put");
   const [picked, setPicked] = useState<readonly number[]>([]);
-  const [restored, setRestored] = useState<Put>();
+  // The dialog keeps the version that was current when it opened, so that a later write makes the restore fail.
+  const [restored, setRestored] = useState<Pick<RestoreProps, "current" | "wanted">>();
   const pick = (revision: number): void =>
     setPicked((old) => (old.includes(revision) ? old.filter((one) => one !== revision) : [...old.slice(-1), revision]));
   const pair = puts.filter(({ revision }) => picked.includes(revision));
@@ -168,11 +201,12 @@ function Versions({ id, history, onRestored }: VersionsProps): JSX.Element {
     },
     {
       title: text().restore,
+      isAction: true,
       isOmitted: !session.value!.canWrite,
       cell: (version) =>
         version.kind === "put" &&
         version !== versions[0] && (
-          <button type="button" class="plain" onClick={() => setRestored(version)}>
+          <button type="button" class="plain" onClick={() => setRestored({ current, wanted: version })}>
             {text().restore}
           </button>
         ),
@@ -196,8 +230,7 @@ function Versions({ id, history, onRestored }: VersionsProps): JSX.Element {
       {restored !== undefined && (
         <Restore
           id={id}
-          current={current}
-          wanted={restored}
+          {...restored}
           onClose={() => setRestored(undefined)}
           onRestored={() => {
             setRestored(undefined);

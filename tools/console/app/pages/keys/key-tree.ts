@@ -1,7 +1,7 @@
 // State of the key tree: which prefixes are expanded, and the children loaded so far.
 import { computed, signal } from "@preact/signals";
 import type { ChildrenPage, KeyId, TreeEntry } from "../../../shared/keys.ts";
-import { get, type RequestError, toRequestError } from "../../lib/api.ts";
+import { get, type RequestError, type RequestOptions, toRequestError } from "../../lib/api.ts";
 import type { TreeRow } from "../../ui/virtual-tree.tsx";
 
 interface Prefix {
@@ -50,13 +50,6 @@ export class KeyTree {
 
   readonly root = computed(() => this.#prefixes.value.get(""));
 
-  start(): void {
-    if (this.root.value !== undefined) return;
-    void this.#load("");
-    // Most keyspaces are rooted at "/", so load it in parallel with the top level.
-    this.open("/");
-  }
-
   toggle(id: KeyId): void {
     const open = new Set(this.#open.value);
     if (open.delete(id)) this.#open.value = open;
@@ -88,11 +81,41 @@ export class KeyTree {
     return (this.#prefixes.value.get(id)?.entries.length ?? 0) >= maxChildren;
   }
 
-  /** Reloads the expanded prefixes and discards the collapsed ones. */
-  async refresh(): Promise<void> {
+  /**
+   * Loads the top level, or reloads the expanded prefixes. Discards the collapsed ones.
+   *
+   * @throws {RequestError} If the tree is not current. A prefix that the user cannot read shows that in its own row.
+   */
+  async refresh(request: RequestOptions): Promise<void> {
+    if (this.root.value === undefined) {
+      // Most keyspaces are rooted at "/", so load it in parallel with the top level.
+      this.open("/");
+      await this.#load("");
+      const error = this.#prefixes.value.get("")?.error;
+      if (error !== undefined) throw error;
+      return;
+    }
     const shown = [...this.#prefixes.value].filter(([id]) => id === "" || this.#open.value.has(id));
     this.#prefixes.value = new Map(shown);
-    for (const [id] of shown) await this.#load(id);
+    // Hidden prefixes, such as a "/" that has no row, cost no request.
+    const visible = new Set(this.rows.value.flatMap((row) => (row.kind === "entry" && row.isOpen ? row.entry.id : [])));
+    for (const [id, old] of shown) if ((id === "" || visible.has(id)) && !old.isLoading) await this.#reload(id, old, request);
+  }
+
+  /** Reads as many pages as were loaded. */
+  async #reload(id: KeyId, old: Prefix, request: RequestOptions): Promise<void> {
+    let fresh: Prefix = { entries: [], isLoading: false };
+    try {
+      do {
+        fresh = join(fresh, await readPage(id, fresh.next, request));
+      } while (fresh.next !== undefined && fresh.entries.length < old.entries.length);
+    } catch (reason) {
+      const error = toRequestError(reason);
+      if (error.code !== "FORBIDDEN") throw error;
+      fresh = { entries: [], isLoading: false, error };
+    }
+    // The user may have loaded a further page in the meantime.
+    if (this.#prefixes.value.get(id) === old) this.#set(id, () => fresh);
   }
 
   #set(id: KeyId, change: (prefix: Prefix | undefined) => Prefix): void {
@@ -102,10 +125,9 @@ export class KeyTree {
   async #load(id: KeyId, from?: string): Promise<void> {
     const old = this.#prefixes.value.get(id);
     this.#set(id, (old) => ({ entries: [], ...old, isLoading: true, error: undefined }));
-    const query = new URLSearchParams({ prefix: id, ...(from === undefined ? {} : { from }) });
     try {
-      const page = await get<ChildrenPage>(`/keys/children?${query}`);
-      this.#set(id, (old) => ({ ...join(old, page, from !== undefined), isLimited: page.isLimited, isLoading: false }));
+      const page = await readPage(id, from);
+      this.#set(id, (old) => join(from === undefined ? undefined : old, page));
       // If a prefix has one child prefix and few keys, expand that child automatically.
       const [only, second] = page.entries.filter(({ isPrefix }) => isPrefix);
       const isAlone = only !== undefined && second === undefined && page.entries.length <= 5;
@@ -117,15 +139,12 @@ export class KeyTree {
   }
 }
 
-/** Appends a page, or replaces the first page on refresh while keeping the pages loaded after it. */
-function join(old: Prefix | undefined, page: ChildrenPage, isMore: boolean): Pick<Prefix, "entries" | "next"> {
-  if (old === undefined) return page;
-  if (isMore) return { entries: [...old.entries, ...page.entries], next: page.next };
-  const last = page.entries.at(-1);
-  const end = page.next === undefined ? -1 : old.entries.findIndex(({ id }) => id === last?.id);
-  if (end === -1) return { entries: page.entries, next: page.next };
-  return {
-    entries: [...page.entries, ...old.entries.slice(end + 1)],
-    next: old.entries.length > end + 1 ? old.next : page.next,
-  };
-}
+const readPage = (prefix: KeyId, from: string | undefined, request?: RequestOptions): Promise<ChildrenPage> =>
+  get(`/keys/children?${new URLSearchParams({ prefix, ...(from === undefined ? {} : { from }) })}`, request);
+
+const join = (old: Prefix | undefined, { entries, next, isLimited }: ChildrenPage): Prefix => ({
+  entries: [...(old?.entries ?? []), ...entries],
+  next,
+  isLimited,
+  isLoading: false,
+});

@@ -5,10 +5,10 @@ import { useEffect, useState } from "preact/hooks";
 import type { DeleteRequest, KeyId, KeyRevision, StoredKey } from "../../../shared/keys.ts";
 import { session } from "../../lib/api.ts";
 import { texts } from "../../lib/language.ts";
-import { useLoaded } from "../../lib/load.ts";
+import { type Loaded, useLoaded } from "../../lib/load.ts";
 import { bytes, count } from "../../lib/number.ts";
 import { Link, pathTo } from "../../lib/router.tsx";
-import { duration } from "../../lib/time.ts";
+import { duration, now } from "../../lib/time.ts";
 import { useMutation } from "../../lib/use-mutation.ts";
 import { CopyButton } from "../../ui/copy-button.tsx";
 import { ConfirmButtons, Dialog } from "../../ui/dialog.tsx";
@@ -16,6 +16,7 @@ import { ErrorNotice, Notice } from "../../ui/notice.tsx";
 import { Fact, Section } from "../../ui/page.tsx";
 import { toast } from "../../ui/toasts.tsx";
 import { ValueView } from "../../ui/value-view.tsx";
+import { ConfigProblems } from "../services/config-problems.tsx";
 import { drafts } from "./drafts.ts";
 import { KeyHistoryView } from "./key-history.tsx";
 import { prefixOf, toPrefix } from "./urls.ts";
@@ -70,11 +71,12 @@ export interface KeyViewProps {
 
 export function KeyView({ id, onTreeChanged }: KeyViewProps): JSX.Element {
   const query = new URLSearchParams({ key: id });
-  const { value: stored, error, loadedAtMs, reload } = useLoaded<StoredKey>(`/keys/key?${query}`);
+  const { value, error, loadedAtMs, reload } = useLoaded<StoredKey>(`/keys/key?${query}`, { isFixed: true });
   const [isEditing, setEditing] = useState(() => drafts.has(id));
   // The key as it was when the dialog opened, so that a write the user has not seen makes the delete fail.
   const [removed, setRemoved] = useState<StoredKey>();
   const polled = useLoaded<KeyRevision>(`/keys/revision?${query}`, { intervalMs: refreshMs });
+  const stored = polled.error?.code === "FORBIDDEN" ? undefined : value;
   const latest = polled.value?.revision;
   const isGone = error?.code === "NOT_FOUND";
   const shownRevision = isGone ? 0 : stored?.modRevision;
@@ -110,7 +112,7 @@ export function KeyView({ id, onTreeChanged }: KeyViewProps): JSX.Element {
         <Link to={toPrefix(prefix)}>{`${text().up}: ${prefix === "" ? "/" : prefix.slice(0, 200)}`}</Link>
       </div>
       {isGone ? <Notice level="warning">{text().gone}</Notice> : <ErrorNotice {...failure} />}
-      {stored !== undefined && !isGone && <Facts stored={stored} />}
+      {stored !== undefined && !isGone && <Facts stored={stored} polled={polled} />}
       {edited !== undefined ? (
         <ValueEditor stored={edited} latest={latest} onSaved={done} onCancel={done} />
       ) : (
@@ -134,6 +136,7 @@ export function KeyView({ id, onTreeChanged }: KeyViewProps): JSX.Element {
           </>
         )
       )}
+      <ConfigProblems prefix="" />
       <KeyHistoryView
         id={id}
         revision={shownRevision}
@@ -157,8 +160,10 @@ export function KeyView({ id, onTreeChanged }: KeyViewProps): JSX.Element {
   );
 }
 
-function Facts({ stored }: { readonly stored: StoredKey }): JSX.Element {
-  const { value, version, createRevision, modRevision, leaseId, leaseRemainingMs } = stored;
+function Facts({ stored, polled }: { readonly stored: StoredKey; readonly polled: Loaded<KeyRevision> }): JSX.Element {
+  const { value, version, createRevision, modRevision, leaseId } = stored;
+  const remainingMs = polled.value?.leaseRemainingMs;
+  const leaseRemainingMs = remainingMs && Math.max(0, remainingMs - Math.max(0, now.value - polled.loadedAtMs));
   const lease = leaseId && (
     <>
       <Link to={pathTo("leases", leaseId)}>{leaseId}</Link>{" "}

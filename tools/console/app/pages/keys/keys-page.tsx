@@ -1,8 +1,10 @@
 import type { JSX } from "preact";
-import { useMemo, useState } from "preact/hooks";
+import { useState } from "preact/hooks";
 import { session } from "../../lib/api.ts";
 import { texts } from "../../lib/language.ts";
+import { refreshCount, usePolled } from "../../lib/load.ts";
 import { Link, navigate, query } from "../../lib/router.tsx";
+import { ErrorNotice } from "../../ui/notice.tsx";
 import { Page } from "../../ui/page.tsx";
 import { KeyBrowser } from "./key-browser.tsx";
 import { KeyTree } from "./key-tree.ts";
@@ -17,14 +19,15 @@ const text = texts({
 });
 
 export function KeysPage(): JSX.Element {
-  // Reset the tree when the user changes, because permissions differ.
-  const user = session.value?.user;
-  const tree = useMemo(() => new KeyTree(), [user]);
+  const [tree] = useState(() => new KeyTree());
+  const { error, loadedAtMs } = usePolled("tree", (request) => tree.refresh(request));
   const [isCreating, setCreating] = useState(false);
   const key = query.value.get("key") ?? undefined;
   const prefix = query.value.get("prefix") ?? "";
   const selected = key === undefined ? { id: prefix, isPrefix: true } : { id: key, isPrefix: false };
-  const refresh = (): void => void tree.refresh();
+  const refresh = (): void => {
+    refreshCount.value += 1;
+  };
   return (
     <Page
       title={text().title}
@@ -41,6 +44,7 @@ export function KeysPage(): JSX.Element {
         </>
       }
     >
+      <ErrorNotice error={error} loadedAtMs={loadedAtMs} />
       <div class={key === undefined ? "keys" : "keys has-key"}>
         <KeyBrowser tree={tree} selected={selected} />
         <div class="keys-detail stack">

@@ -9,7 +9,7 @@ import { Link, navigate, pathTo, query } from "../../lib/router.tsx";
 import { duration } from "../../lib/time.ts";
 import { type Column, DataTable } from "../../ui/data-table.tsx";
 import { EmptyState } from "../../ui/empty-state.tsx";
-import { Progress } from "../../ui/notice.tsx";
+import { Progress, PartialNotice } from "../../ui/notice.tsx";
 import { Page, Section } from "../../ui/page.tsx";
 import { Pager } from "../../ui/pager.tsx";
 import { Countdown, LastRenewed } from "./countdown.tsx";
@@ -79,8 +79,8 @@ export function LeaseList(): JSX.Element {
   return (
     <Page title={text().title} actions={<Find value={find} />}>
       <Progress error={error} loadedAtMs={loadedAtMs} />
-      {value?.keySearch === "denied" && <p class="quiet">{text().denied}</p>}
-      {value?.keySearch === "partial" && <p class="quiet">{text().partial}</p>}
+      {value?.keySearch === "denied" && <PartialNotice>{text().denied}</PartialNotice>}
+      {value?.keySearch === "partial" && <PartialNotice>{text().partial}</PartialNotice>}
       {value !== undefined &&
         (value.total === 0 ? (
           <EmptyState title={text().none} hint={text().noneHint} command="quorate lock demo" />
@@ -161,7 +161,7 @@ function Table({ leases, loadedAtMs, onRevoke }: TableProps): JSX.Element {
     { title: text().holds, cell: (lease) => <Holds lease={lease} /> },
     {
       title: text().revoke,
-      isTitleHidden: true,
+      isAction: true,
       isOmitted: !session.value?.canWrite,
       cell: ({ id }) => (
         <button type="button" class="plain" aria-label={text().revokeOf(id)} onClick={() => onRevoke(id)}>

@@ -37,7 +37,7 @@ export interface RevokeDialogProps {
 }
 
 export function RevokeDialog({ id, onClose }: RevokeDialogProps): JSX.Element {
-  const { value: lease, error: loadError } = useLoaded<LeaseView>(pathTo("leases", id));
+  const { value: lease, error: loadError, loadedAtMs } = useLoaded<LeaseView>(pathTo("leases", id));
   const { isBusy, error, send } = useMutation();
   const cancel = (): void => onClose(false);
   const revoke = async (): Promise<void> => {
@@ -48,7 +48,7 @@ export function RevokeDialog({ id, onClose }: RevokeDialogProps): JSX.Element {
   return (
     <Dialog title={text().title(id)} onClose={cancel}>
       <div class="stack">
-        <ErrorNotice error={loadError} loadedAtMs={0} />
+        <ErrorNotice error={loadError} loadedAtMs={loadedAtMs} />
         {lease !== undefined && (
           <>
             <p>

@@ -4,7 +4,7 @@ import type { RbacState } from "../../../shared/rbac.ts";
 import { session } from "../../lib/api.ts";
 import { texts } from "../../lib/language.ts";
 import { useLoaded } from "../../lib/load.ts";
-import { Notice, Progress } from "../../ui/notice.tsx";
+import { Notice, Progress, PartialNotice } from "../../ui/notice.tsx";
 import { Page, Section } from "../../ui/page.tsx";
 import { DisableAuthDialog, EnableAuthDialog } from "./auth-dialogs.tsx";
 import { permissionText } from "./permission-text.ts";
@@ -68,7 +68,7 @@ export function RbacPage(): JSX.Element {
           <Notice level={value.isAuthEnabled ? "good" : "warning"}>
             {value.isAuthEnabled ? text().on : text().off}
           </Notice>
-          {value.isTruncated && <Notice level="note">{text().cut}</Notice>}
+          {value.isTruncated && <PartialNotice>{text().cut}</PartialNotice>}
           <UsersSection rbac={value} canEdit={canEdit} onChanged={reload} />
           <RolesSection rbac={value} canEdit={canEdit} onChanged={reload} />
         </>

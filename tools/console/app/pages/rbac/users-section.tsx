@@ -95,6 +95,7 @@ export function UsersSection({ rbac, canEdit, onChanged }: RbacSectionProps): JS
     },
     {
       title: text().manage,
+      isAction: true,
       isOmitted: !canEdit,
       cell: ({ name }) => (
         <button type="button" class="plain" onClick={() => setManaged(name)}>

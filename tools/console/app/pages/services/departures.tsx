@@ -4,6 +4,7 @@ import type { Departure, ServiceUpdate } from "../../../shared/services.ts";
 import { texts } from "../../lib/language.ts";
 import { ago, duration, now } from "../../lib/time.ts";
 import { DataTable } from "../../ui/data-table.tsx";
+import { PartialNotice } from "../../ui/notice.tsx";
 import { Badge, Section } from "../../ui/page.tsx";
 import { TruncatedText } from "../../ui/truncated-text.tsx";
 
@@ -13,11 +14,13 @@ const text = texts({
     caption: "Recently removed instances",
     address: "Address",
     how: "Reason",
-    hows: { deregistered: "Deregistered", vanished: "Expired or deleted" },
+    hows: { deregistered: "Deregistered or drained", vanished: "Expired or deleted", unknown: "Unknown" },
     hints: {
-      deregistered: "The instance deregistered itself during a graceful shutdown or drain.",
+      deregistered: "The instance was marked as leaving, by its own shutdown or by a drain, before its key was removed.",
+      unknown: "The instance received no traffic or shared its address, so a crash looks the same as a shutdown.",
       vanished: "The lease expired after a crash or network partition, or the key was deleted.",
     },
+    earlier: "Only the latest removals are shown.",
     when: "Time",
     version: "Version",
     zone: "Zone",
@@ -28,11 +31,13 @@ const text = texts({
     caption: "最近移除的实例",
     address: "地址",
     how: "原因",
-    hows: { deregistered: "已注销", vanished: "已过期或被删除" },
+    hows: { deregistered: "已注销或已摘除", vanished: "已过期或被删除", unknown: "未知" },
     hints: {
-      deregistered: "实例在优雅关闭或摘除流量时主动注销。",
+      deregistered: "键被移除之前，实例已因自身关闭或被摘除而标记为正在退出。",
+      unknown: "该实例未接收流量或与其他实例共用地址，因此无法区分崩溃和正常关闭。",
       vanished: "进程崩溃或网络分区导致租约过期，或者键被删除。",
     },
+    earlier: "仅显示最近的移除记录。",
     when: "时间",
     version: "版本",
     zone: "可用区",
@@ -50,7 +55,7 @@ export function Departures({ update, atMs }: { readonly update: ServiceUpdate; r
         caption={t.caption}
         rows={departures}
         empty={<p class="quiet">{t.none(duration(watchedMs + elapsedMs))}</p>}
-        keyOf={({ revision, id }) => `${revision}/${id}`}
+        keyOf={(departure) => String(departures.indexOf(departure))}
         columns={[
           { title: t.address, cell: ({ address }) => <TruncatedText>{address}</TruncatedText> },
           { title: t.how, cell: ({ how }) => <How how={how} /> },
@@ -59,6 +64,7 @@ export function Departures({ update, atMs }: { readonly update: ServiceUpdate; r
           { title: t.zone, isMinor: true, cell: ({ zone }) => zone ?? "—" },
         ]}
       />
+      {update.hasEarlierDepartures && <PartialNotice>{t.earlier}</PartialNotice>}
     </Section>
   );
 }

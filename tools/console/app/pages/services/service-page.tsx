@@ -12,7 +12,7 @@ import { type Column, DataTable } from "../../ui/data-table.tsx";
 import { EmptyState } from "../../ui/empty-state.tsx";
 import { Explained } from "../../ui/explained.tsx";
 import { Meter } from "../../ui/meter.tsx";
-import { type Level, Notice, Progress } from "../../ui/notice.tsx";
+import { type Level, Notice, Progress, PartialNotice } from "../../ui/notice.tsx";
 import { Badge, Breadcrumb, Page, Section, Stat, Stats } from "../../ui/page.tsx";
 import { TruncatedText } from "../../ui/truncated-text.tsx";
 import { ConfigProblems } from "./config-problems.tsx";
@@ -169,7 +169,7 @@ export function ServicePage({ name }: { readonly name: string }): JSX.Element {
             keyOf={({ key }) => key}
             columns={columnsOf(name, elapsedMs, setOpenKey, setLeaving)}
           />
-          {update.omitted > 0 && <small>{t.omitted(count(update.omitted))}</small>}
+          {update.omitted > 0 && <PartialNotice>{t.omitted(count(update.omitted))}</PartialNotice>}
         </Section>
       )}
       {update !== undefined && <Departures update={update} atMs={atMs} />}
@@ -210,7 +210,7 @@ function columnsOf(
   const t = text();
   const action: Column<InstanceRow> = {
     title: t.action,
-    isTitleHidden: true,
+    isAction: true,
     isOmitted: !session.value?.canWrite,
     cell: (instance) =>
       // go-zero restores a deleted key at once, so its instances cannot be drained.

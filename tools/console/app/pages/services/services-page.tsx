@@ -10,7 +10,7 @@ import { navigate, pathTo, query } from "../../lib/router.tsx";
 import { ago, duration, now } from "../../lib/time.ts";
 import { DataTable } from "../../ui/data-table.tsx";
 import { EmptyState } from "../../ui/empty-state.tsx";
-import { Notice, Progress } from "../../ui/notice.tsx";
+import { Notice, Progress, PartialNotice } from "../../ui/notice.tsx";
 import { Badge, Page } from "../../ui/page.tsx";
 import { matcherOf, SearchField } from "../../ui/search-field.tsx";
 import { NameLink } from "../../ui/truncated-text.tsx";
@@ -28,6 +28,7 @@ const text = texts({
     health: "Health",
     unhealthy: (n: string) => `${n} unhealthy`,
     drained: (n: string) => `${n} drained`,
+    noInstances: "No instances",
     noChecker: "No health checker",
     versions: "Versions",
     zones: "Zones",
@@ -58,6 +59,7 @@ const text = texts({
     health: "健康状况",
     unhealthy: (n) => `${n} 个不健康`,
     drained: (n) => `${n} 个已摘除`,
+    noInstances: "无实例",
     noChecker: "无健康检查器",
     versions: "版本",
     zones: "可用区",
@@ -154,10 +156,10 @@ function ServiceList(): JSX.Element {
             ]}
           />
           <small>{t.total(count(found.length), count(found.reduce((sum, { instances }) => sum + instances, 0)))}</small>
-          {found.length > maxRows && <small>{t.shown(count(maxRows), count(found.length))}</small>}
+          {found.length > maxRows && <PartialNotice>{t.shown(count(maxRows), count(found.length))}</PartialNotice>}
         </div>
       )}
-      {(state?.omitted ?? 0) > 0 && <small>{t.omitted(count(state!.omitted))}</small>}
+      {(state?.omitted ?? 0) > 0 && <PartialNotice>{t.omitted(count(state!.omitted))}</PartialNotice>}
     </Page>
   );
 }
@@ -165,8 +167,9 @@ function ServiceList(): JSX.Element {
 const textOf = ({ name, versions, zones }: ServiceRow): string =>
   [name, ...[...versions, ...zones].map((share) => share.name)].join(" ");
 
-function Problems({ unhealthy, drained, isCheckerMissing }: ServiceRow): JSX.Element {
+function Problems({ instances, unhealthy, drained, isCheckerMissing }: ServiceRow): JSX.Element {
   const t = text();
+  if (instances + unhealthy + drained === 0) return <Badge level="problem">{t.noInstances}</Badge>;
   if (unhealthy + drained === 0 && !isCheckerMissing) return <>—</>;
   return (
     <span class="shares">
