@@ -1,6 +1,7 @@
-// API routes for locks, elections, semaphores, queues and shards: listing holders and waiters, and forced release.
+// API routes for locks, elections, semaphores, queues and shards: listing holders and waiters, forced release, and
+// retrying dead letters.
 import { z } from "zod";
-import { checkLeaseNamespace } from "../../../recipes/internal.ts";
+import { checkLeaseNamespace, Queue } from "../../../recipes/internal.ts";
 import { type Client, compare, op } from "../../../sdk/index.ts";
 import { formatLeaseId } from "../../../sdk/internal.ts";
 import type { Clock } from "../../../server/lib/clock.ts";
@@ -9,7 +10,7 @@ import type { Route } from "../http/routes.ts";
 import { leaseIdSchema, nonEmptyString, validate } from "../http/validate.ts";
 import type { Contender, LockState } from "../live/lock-scan.ts";
 import { acquireLockView, type LockView } from "../live/lock-view.ts";
-import type { ContenderInfo, Coordination, LockDetail, LockRow } from "../shared/coordination.ts";
+import type { ContenderInfo, Coordination, LockDetail, LockRow, QueueRow, RetryResponse } from "../shared/coordination.ts";
 
 const maxRows = 2_000;
 /** Maximum number of holders included in a list row. */
@@ -18,6 +19,7 @@ const longWaitMs = 60_000;
 const maxContenders = 300;
 const maxValueLength = 1_000;
 
+const queueSchema = z.object({ name: nonEmptyString });
 const releaseSchema = z.object({
   key: nonEmptyString,
   token: z.string().regex(/^\d{1,19}$/, "expected a create revision"),
@@ -66,6 +68,22 @@ export const coordinationRoutes: readonly Route[] = [
         })),
         watchedMs: clock.nowMs() - view.sinceMs,
       };
+    },
+  },
+  {
+    method: "GET",
+    path: "/coordination/queue",
+    async read({ client, query, signal }): Promise<QueueRow> {
+      const { name } = validate(queueSchema, Object.fromEntries(query));
+      return { name, ...(await new Queue(client, name).inspect({ signal, timeout: "10s" })) };
+    },
+  },
+  {
+    method: "POST",
+    path: "/coordination/retry",
+    async write({ client, body, signal }): Promise<RetryResponse> {
+      const { name } = validate(queueSchema, body);
+      return { retried: await new Queue(client, name).deadLetters.retryAll({ signal }) };
     },
   },
   {

@@ -3,6 +3,7 @@ import type { Route } from "../http/routes.ts";
 import { configRoutes } from "./configs.ts";
 import { coordinationRoutes } from "./coordination.ts";
 import { explanationRoutes } from "./explanations.ts";
+import { jobRoutes } from "./jobs.ts";
 import { keyRoutes } from "./keys.ts";
 import { leaseRoutes } from "./leases.ts";
 import { overviewRoutes } from "./overview.ts";
@@ -18,6 +19,7 @@ export const routes: readonly Route[] = [
   configRoutes,
   coordinationRoutes,
   shardRoutes,
+  jobRoutes,
   explanationRoutes,
   leaseRoutes,
   keyRoutes,

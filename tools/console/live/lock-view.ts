@@ -2,6 +2,7 @@
 
 import type { Client } from "../../../sdk/index.ts";
 import type { Clock } from "../../../server/lib/clock.ts";
+import { type JobScan, scanJobs } from "./job-scan.ts";
 import { type Contender, type LockScan, type LockState, scanLocks, scanName } from "./lock-scan.ts";
 import { type QueueScan, scanQueues } from "./queue-scan.ts";
 import { ThrottledQuery } from "./throttled-query.ts";
@@ -39,6 +40,7 @@ export class LockView implements PooledView {
   /** Throttled scan of all locks. */
   readonly all: ThrottledQuery<LockScan>;
   readonly queues: ThrottledQuery<QueueScan>;
+  readonly jobs: ThrottledQuery<JobScan>;
   readonly #client: Client;
   readonly #user: string;
   readonly #clock: Clock;
@@ -54,6 +56,7 @@ export class LockView implements PooledView {
     this.sinceMs = clock.nowMs();
     this.all = new ThrottledQuery(clock, () => this.#scanAll());
     this.queues = new ThrottledQuery(clock, () => scanQueues(client, user, this.#abort.signal));
+    this.jobs = new ThrottledQuery(clock, () => scanJobs(client, user, this.#abort.signal));
   }
 
   /** Scans one name, bypassing the cache. */

@@ -9,6 +9,7 @@ export class ThrottledQuery<T> {
   readonly #clock: Clock;
   readonly #work: () => Promise<T>;
   #last: { readonly result: Promise<T>; freshUntilMs: number } | undefined;
+  #lastTookMs: number | undefined;
 
   constructor(clock: Clock, work: () => Promise<T>) {
     this.#clock = clock;
@@ -24,7 +25,10 @@ export class ThrottledQuery<T> {
     last.result.then(
       () => {
         const nowMs = this.#clock.nowMs();
-        last.freshUntilMs = nowMs + Math.max(freshMs, cacheFactor * (nowMs - startMs));
+        const tookMs = nowMs - startMs;
+        // One slow query may have waited for an election. Only two in a row are expensive.
+        last.freshUntilMs = nowMs + Math.max(freshMs, cacheFactor * Math.min(tookMs, this.#lastTookMs ?? tookMs));
+        this.#lastTookMs = tookMs;
       },
       () => {
         this.#last = undefined;

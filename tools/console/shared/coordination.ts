@@ -60,6 +60,12 @@ export interface QueueRow {
   readonly deadLetters: number;
 }
 
+/** Response of `POST /coordination/retry`. */
+export interface RetryResponse {
+  /** The number of dead letters that were requeued. */
+  readonly retried: number;
+}
+
 export interface ShardsRow {
   readonly name: string;
   readonly members: number;

@@ -3,6 +3,7 @@ import type { ComponentType } from "preact";
 import { texts } from "../lib/language.ts";
 import { ConfigsPage } from "../pages/configs/configs-page.tsx";
 import { CoordinationPage } from "../pages/coordination/coordination-page.tsx";
+import { JobsPage } from "../pages/jobs/jobs-page.tsx";
 import { KeysPage } from "../pages/keys/keys-page.tsx";
 import { LeasesPage } from "../pages/leases/leases-page.tsx";
 import { OverviewPage } from "../pages/overview/overview-page.tsx";
@@ -27,6 +28,7 @@ const text = texts({
     services: "Services",
     configs: "Configuration",
     coordination: "Coordination",
+    jobs: "Jobs",
     leases: "Leases",
     keys: "Keys",
     rbac: "Access control",
@@ -37,6 +39,7 @@ const text = texts({
     services: "服务",
     configs: "配置",
     coordination: "协调",
+    jobs: "任务",
     leases: "租约",
     keys: "键",
     rbac: "访问控制",
@@ -49,6 +52,7 @@ export const pages: readonly PageEntry[] = [
   { path: "services", title: () => text().services, page: ServicesPage },
   { path: "configs", title: () => text().configs, page: ConfigsPage },
   { path: "coordination", title: () => text().coordination, page: CoordinationPage },
+  { path: "jobs", title: () => text().jobs, page: JobsPage },
   { path: "leases", title: () => text().leases, page: LeasesPage },
   { path: "keys", title: () => text().keys, page: KeysPage },
   { path: "rbac", title: () => text().rbac, page: RbacPage },

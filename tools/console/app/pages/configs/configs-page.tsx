@@ -6,6 +6,7 @@ import { session } from "../../lib/api.ts";
 import { texts } from "../../lib/language.ts";
 import { useLoaded } from "../../lib/load.ts";
 import { Link, navigate, pathTo } from "../../lib/router.tsx";
+import { Age } from "../../ui/age.tsx";
 import { DataTable } from "../../ui/data-table.tsx";
 import { EmptyState } from "../../ui/empty-state.tsx";
 import { Progress, PartialNotice } from "../../ui/notice.tsx";
@@ -15,7 +16,6 @@ import { NameLink, TruncatedText } from "../../ui/truncated-text.tsx";
 import { toPrefix } from "../keys/urls.ts";
 import { ConfigProblems } from "../services/config-problems.tsx";
 import { ConfigPage } from "./config-page.tsx";
-import { Age } from "./parts.tsx";
 import { PublishDialog } from "./publish-dialog.tsx";
 
 const text = texts({

@@ -4,6 +4,7 @@ import { useState } from "preact/hooks";
 import type { ConfigDetail, ReleaseRow } from "../../../shared/configs.ts";
 import { session } from "../../lib/api.ts";
 import { texts } from "../../lib/language.ts";
+import { Age } from "../../ui/age.tsx";
 import { DataTable } from "../../ui/data-table.tsx";
 import { Dialog } from "../../ui/dialog.tsx";
 import { Field } from "../../ui/field.tsx";
@@ -11,7 +12,7 @@ import { PartialNotice } from "../../ui/notice.tsx";
 import { Badge, Section } from "../../ui/page.tsx";
 import { TruncatedText } from "../../ui/truncated-text.tsx";
 import type { Action } from "./action-dialog.tsx";
-import { Age, VersionDiff } from "./parts.tsx";
+import { VersionDiff } from "./parts.tsx";
 
 const text = texts({
   en: {

@@ -1,10 +1,9 @@
 // Components and URLs that the configuration pages share.
 import type { JSX } from "preact";
 import type { ConfigDiff, ConfigIssueRow, ReleaseValues } from "../../../shared/configs.ts";
-import { language, texts } from "../../lib/language.ts";
+import { texts } from "../../lib/language.ts";
 import { type Loaded, useLoaded } from "../../lib/load.ts";
 import { count } from "../../lib/number.ts";
-import { ago, now } from "../../lib/time.ts";
 import { DataTable } from "../../ui/data-table.tsx";
 import { Notice, Progress, PartialNotice } from "../../ui/notice.tsx";
 import { TruncatedText } from "../../ui/truncated-text.tsx";
@@ -41,17 +40,6 @@ export const configApi = (route: string, query: { readonly [name: string]: strin
 /** Loads the values of a release. Version 0 means no release, and loads nothing. */
 export const useValues = (name: string, version: number): Loaded<ReleaseValues> =>
   useLoaded(version === 0 ? undefined : configApi("values", { name, version }), { isFixed: true });
-
-/** Shows the age of an ISO 8601 time. Another client wrote it, so it may be malformed. */
-export function Age({ time }: { readonly time: string }): JSX.Element {
-  const atMs = Date.parse(time);
-  if (Number.isNaN(atMs)) return <>—</>;
-  return (
-    <time dateTime={time} title={new Date(atMs).toLocaleString(language.value)}>
-      {ago(Math.max(0, now.value - atMs))}
-    </time>
-  );
-}
 
 export function VersionDiff(query: { readonly name: string; readonly from: number; readonly to: number }): JSX.Element {
   const { value, error } = useLoaded<ConfigDiff>(configApi("diff", query), { isFixed: true });

@@ -8,13 +8,13 @@ import { navigate, pathTo, query } from "../../lib/router.tsx";
 import { duration, now } from "../../lib/time.ts";
 import { DataTable } from "../../ui/data-table.tsx";
 import { EmptyState } from "../../ui/empty-state.tsx";
-import { Explained } from "../../ui/explained.tsx";
 import { Progress, PartialNotice } from "../../ui/notice.tsx";
 import { Badge, Page, Section } from "../../ui/page.tsx";
 import { matcherOf, SearchField } from "../../ui/search-field.tsx";
 import { NameLink } from "../../ui/truncated-text.tsx";
 import { ContenderName, HeldFor, kindName } from "./contender.tsx";
-import { LockPage, Title } from "./lock-page.tsx";
+import { LockPage } from "./lock-page.tsx";
+import { QueuePage } from "./queue-page.tsx";
 import { ShardsPage } from "./shards-page.tsx";
 
 const text = texts({
@@ -24,8 +24,6 @@ const text = texts({
     locks: "Locks, elections and jobs",
     locksCaption: "Holders and waiters",
     queues: "Queues",
-    queue: "Queue",
-    status: "Status",
     queuesCaption: "Item counts by queue",
     shards: "Shards",
     shardsCaption: "Members and owned shards by name",
@@ -43,7 +41,7 @@ const text = texts({
     delayed: "Delayed",
     claimed: "In flight",
     poison: "Dead letters",
-    poisonHint: "These items exceeded their maximum number of attempts. Retry or delete them from your application.",
+    poisonHint: "These items exceeded their maximum number of attempts. Open the queue to retry them.",
     none: "No locks or queues",
     noneHint:
       "Locks, elections, semaphores, queues and shards appear here while they are in use. To create a lock, run:",
@@ -58,8 +56,6 @@ const text = texts({
     locks: "锁、选举和任务",
     locksCaption: "持有者和等待者",
     queues: "队列",
-    queue: "队列",
-    status: "状态",
     queuesCaption: "各队列的任务数",
     shards: "分片",
     shardsCaption: "各分片集的成员数和已持有的分片数",
@@ -77,7 +73,7 @@ const text = texts({
     delayed: "延迟中",
     claimed: "处理中",
     poison: "死信",
-    poisonHint: "这些任务已超过最大尝试次数。请在应用中重试或删除。",
+    poisonHint: "这些任务已超过最大尝试次数。打开队列即可重试。",
     none: "暂无锁或队列",
     noneHint: "锁、选举、信号量、队列和分片在使用期间会显示在这里。运行以下命令可创建一个锁：",
     noMatch: "没有匹配项",
@@ -93,18 +89,10 @@ const maxRows = 300;
 /** `rest` is the lock name, split at slashes. */
 export function CoordinationPage({ rest }: { readonly rest: readonly string[] }): JSX.Element {
   const queue = query.value.get("queue");
-  if (queue !== null) return <QueuePage name={queue} />;
+  if (queue !== null) return <QueuePage key={queue} name={queue} />;
   const shards = query.value.get("shards");
   if (shards !== null) return <ShardsPage key={shards} name={shards} />;
-  return rest.length === 0 ? <Overview /> : <LockPage name={rest.join("/")} />;
-}
-
-function QueuePage({ name }: { readonly name: string }): JSX.Element {
-  return (
-    <Page title={<Title name={name} kinds={[text().queue]} />}>
-      <Explained title={text().status} kind="queue" name={name} />
-    </Page>
-  );
+  return rest.length === 0 ? <Overview /> : <LockPage key={rest.join("/")} name={rest.join("/")} />;
 }
 
 function Overview(): JSX.Element {

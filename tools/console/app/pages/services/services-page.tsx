@@ -87,7 +87,7 @@ const unknownAgeMs = 3_000;
 
 /** `rest` is the service name, split at slashes. */
 export function ServicesPage({ rest }: { readonly rest: readonly string[] }): JSX.Element {
-  return rest.length === 0 ? <ServiceList /> : <ServicePage name={rest.join("/")} />;
+  return rest.length === 0 ? <ServiceList /> : <ServicePage key={rest.join("/")} name={rest.join("/")} />;
 }
 
 interface Known extends ServiceRow {

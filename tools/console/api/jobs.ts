@@ -1,0 +1,75 @@
+// API routes that show, run, pause and resume schedules and singletons.
+import { z } from "zod";
+import { inspectJob, type JobInfo, type JobOrder, pauseJob, resumeJob, runJob } from "../../../recipes/internal.ts";
+import { formatLeaseId } from "../../../sdk/internal.ts";
+import type { Route } from "../http/routes.ts";
+import { nonEmptyString, validate } from "../http/validate.ts";
+import { acquireLockView } from "../live/lock-view.ts";
+import type { JobDetail, JobList, JobOrderRow, JobResponse, JobRow } from "../shared/jobs.ts";
+
+const timeout = "10s";
+/** The limit of a job's records. A user's name may be longer. */
+const maxAuthorLength = 200;
+
+const named = z.object({ name: nonEmptyString });
+const orderSchema = named.extend({ action: z.enum(["run", "pause", "resume"]), reason: z.string().optional() });
+
+export const jobRoutes: readonly Route[] = [
+  {
+    method: "GET",
+    path: "/jobs",
+    async read({ client, user, clock }): Promise<JobList> {
+      using pooled = await acquireLockView(client, user, clock);
+      const { jobs, ...scan } = await pooled.view.jobs.get();
+      return { ...scan, jobs: jobs.map((job) => toRow({ ...job, results: job.results.slice(0, 1) })) };
+    },
+  },
+  {
+    method: "GET",
+    path: "/jobs/detail",
+    async read({ client, query, signal }): Promise<JobDetail> {
+      const { name } = validate(named, Object.fromEntries(query));
+      const job = await inspectJob(client, name, { timeout, signal });
+      return { job: job && toRow(job) };
+    },
+  },
+  {
+    method: "POST",
+    path: "/jobs/order",
+    async write({ client, user = "console", body, signal }): Promise<JobResponse> {
+      const { name, action, reason } = validate(orderSchema, body);
+      if (action === "resume") return { isChanged: await resumeJob(client, name, { timeout, signal }) };
+      const options = { by: user.slice(0, maxAuthorLength), reason: reason || undefined, timeout, signal } as const;
+      return { isChanged: await (action === "run" ? runJob : pauseJob)(client, name, options) };
+    },
+  },
+];
+
+function toRow(job: JobInfo): JobRow {
+  const { name, kind, pattern, timeZone, leader, failures } = job;
+  const info = leader?.info;
+  return {
+    name,
+    kind,
+    pattern,
+    timeZone,
+    nextRunAt: job.nextRunAt?.toJSON(),
+    leader: leader && {
+      leaseId: formatLeaseId(leader.leaseId),
+      ...(info && { host: info.host, processId: info.pid, service: info.service }),
+    },
+    instances: job.instances.length,
+    runningSince: job.running?.startedAt.toJSON(),
+    pause: job.pause && toOrderRow(job.pause),
+    request: job.request && toOrderRow(job.request),
+    results: job.results.map(({ startedAt, error, ...result }) => ({
+      ...result,
+      startedAt: startedAt.toJSON(),
+      error: [error?.name, error?.code].filter((part) => part !== undefined).join(" ") || undefined,
+    })),
+    failures,
+  };
+}
+
+/** An order that was written by hand has no time, which the recipe reports as the epoch. */
+const toOrderRow = ({ by, at, reason }: JobOrder): JobOrderRow => ({ by, at: at.getTime() === 0 ? "" : at.toJSON(), reason });

@@ -1,0 +1,82 @@
+// The facts about a job that its list and its page both show.
+import type { ComponentChildren, JSX } from "preact";
+import type { JobResultRow, JobRow } from "../../../shared/jobs.ts";
+import { texts } from "../../lib/language.ts";
+import { count } from "../../lib/number.ts";
+import { Age } from "../../ui/age.tsx";
+import { Badge } from "../../ui/page.tsx";
+import { TruncatedText } from "../../ui/truncated-text.tsx";
+import { ContenderName, kindName } from "../coordination/contender.tsx";
+
+export const jobText = texts({
+  en: {
+    jobs: "Jobs",
+    state: "State",
+    pattern: "Pattern",
+    next: "Next run",
+    instance: "Instance",
+    paused: (by: string) => `Paused by ${by}`,
+    noInstance: "No instance",
+    failing: (n: string) => `Failures in a row: ${n}`,
+    running: "Running",
+    active: "Active",
+    results: { done: "Succeeded", failed: "Failed", interrupted: "Interrupted" },
+  },
+  zh: {
+    jobs: "任务",
+    state: "状态",
+    pattern: "时间表达式",
+    next: "下次运行",
+    instance: "实例",
+    paused: (by) => `已被 ${by} 暂停`,
+    noInstance: "无实例",
+    failing: (n) => `连续失败 ${n} 次`,
+    running: "运行中",
+    active: "已启用",
+    results: { done: "成功", failed: "失败", interrupted: "已中断" },
+  },
+});
+
+export function JobState({ pause, instances, failures, runningSince }: JobRow): JSX.Element {
+  const t = jobText();
+  const isRunning = runningSince !== undefined;
+  return (
+    <span class="shares">
+      {pause !== undefined && (
+        <Badge level="warning">
+          <TruncatedText>{t.paused(pause.by)}</TruncatedText>
+        </Badge>
+      )}
+      {instances === 0 && <Badge level="problem">{t.noInstance}</Badge>}
+      {failures > 0 && <Badge level="problem">{t.failing(count(failures))}</Badge>}
+      {isRunning && <Badge level="note">{t.running}</Badge>}
+      {pause === undefined && instances > 0 && failures === 0 && !isRunning && <Badge level="good">{t.active}</Badge>}
+    </span>
+  );
+}
+
+export function Pattern({ kind, pattern, timeZone }: JobRow): ComponentChildren {
+  if (pattern === undefined) return kindName(kind);
+  return (
+    <>
+      <code>
+        <TruncatedText>{pattern}</TruncatedText>
+      </code>
+      {timeZone !== undefined && <span class="sub">{timeZone.slice(0, 100)}</span>}
+    </>
+  );
+}
+
+export const NextRun = ({ nextRunAt }: JobRow): JSX.Element => <Age time={nextRunAt ?? ""} isPlanned />;
+
+export const Leader = ({ leader }: JobRow): ComponentChildren => (leader ? <ContenderName contender={leader} /> : "—");
+
+const levels = { done: "good", failed: "problem", interrupted: "warning" } as const;
+
+export function Outcome({ state, error }: JobResultRow): JSX.Element {
+  return (
+    <>
+      <Badge level={levels[state]}>{jobText().results[state]}</Badge> {error !== undefined && <code>{error}</code>}
+    </>
+  );
+}

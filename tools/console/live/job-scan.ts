@@ -1,0 +1,39 @@
+// Lists the schedules and singletons that a user can read.
+import { inspectJob, type JobInfo, listJobs } from "../../../recipes/internal.ts";
+import type { Client } from "../../../sdk/index.ts";
+import { isDenied } from "../../../sdk/internal.ts";
+import { ignoreCodes } from "../../diagnostics/client-errors.ts";
+import { keyText, readableRoots } from "../rbac/readable-roots.ts";
+
+export interface JobScan {
+  readonly jobs: readonly JobInfo[];
+  readonly isTruncated: boolean;
+  /** True if permissions may have hidden some jobs. */
+  readonly isHidden: boolean;
+}
+
+const timeout = "10s";
+
+/** `user` is empty if auth is disabled. */
+export async function scanJobs(client: Client, user: string, signal: AbortSignal): Promise<JobScan> {
+  const options = { signal, timeout } as const;
+  try {
+    return { ...(await listJobs(client, options)), isHidden: false };
+  } catch (error) {
+    if (!isDenied(error) || user === "") throw error;
+  }
+  const roots = await readableRoots(client, user, signal);
+  const jobs = new Map<string, JobInfo>();
+  let isTruncated = false;
+  for (const { from } of roots.filter(({ scope }) => scope === "prefix")) {
+    const found = await listJobs(client, { ...options, startsWith: keyText(from) });
+    for (const job of found.jobs) jobs.set(job.name, job);
+    isTruncated ||= found.isTruncated;
+  }
+  // A permission for one job starts at its name, or at the prefix below it, which a listing does not count as a match.
+  for (const name of new Set(roots.map(({ from }) => keyText(from).replace(/\/$/, "")))) {
+    const job = await inspectJob(client, name, options).catch(ignoreCodes("PERMISSION_DENIED", "INVALID_ARGUMENT"));
+    if (job !== undefined) jobs.set(name, job);
+  }
+  return { jobs: [...jobs.values()].sort((a, b) => (a.name < b.name ? -1 : 1)), isTruncated, isHidden: true };
+}

@@ -1,0 +1,69 @@
+// Request and response types of the jobs API. Times are ISO 8601, by the clock of whoever wrote them.
+import type { HolderIdentity } from "./coordination.ts";
+
+/** A pause, or a request for a run. */
+export interface JobOrderRow {
+  readonly by: string;
+  readonly at: string;
+  readonly reason: string | undefined;
+}
+
+export interface JobResultRow {
+  readonly state: "done" | "failed" | "interrupted";
+  readonly startedAt: string;
+  /** Absent if the instance crashed or lost leadership. */
+  readonly durationMs: number | undefined;
+  /** The host name and process ID of the instance. */
+  readonly by: string;
+  readonly requestedBy: string | undefined;
+  /** The name and code of what a failed run threw. Its message is not stored. */
+  readonly error: string | undefined;
+}
+
+/** A schedule or singleton. */
+export interface JobRow {
+  readonly name: string;
+  readonly kind: "schedule" | "singleton";
+  readonly pattern: string | undefined;
+  readonly timeZone: string | undefined;
+  /** In the past if the schedule is overdue. Absent while it is paused. */
+  readonly nextRunAt: string | undefined;
+  readonly leader: HolderIdentity | undefined;
+  /** The number of instances, including the leader. */
+  readonly instances: number;
+  /** The start of the run in progress. */
+  readonly runningSince: string | undefined;
+  readonly pause: JobOrderRow | undefined;
+  /** A requested run that has not started. */
+  readonly request: JobOrderRow | undefined;
+  /** Newest first: the last ten, and in a list only the last. */
+  readonly results: readonly JobResultRow[];
+  /** How many of the last ten runs have failed since the last success. */
+  readonly failures: number;
+}
+
+export interface JobList {
+  readonly jobs: readonly JobRow[];
+  /** True if the search skipped keys. */
+  readonly isTruncated: boolean;
+  /** True if permissions may have hidden some jobs. */
+  readonly isHidden: boolean;
+}
+
+export interface JobDetail {
+  /** Absent if there is no job of the name. */
+  readonly job: JobRow | undefined;
+}
+
+export type JobAction = "run" | "pause" | "resume";
+
+export interface JobRequest {
+  readonly name: string;
+  readonly action: JobAction;
+  readonly reason?: string | undefined;
+}
+
+export interface JobResponse {
+  /** False if the job was paused already, was not paused, or had a request already. */
+  readonly isChanged: boolean;
+}
