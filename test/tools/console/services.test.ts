@@ -47,7 +47,10 @@ test("lists services with their versions and zones, and streams changes", async 
   });
   assert.equal(emptied.isWhole, false);
   const { services } = await waitForLine<ServiceListUpdate>(server, "/services");
-  assert.deepEqual(services.map(({ instances, changeSource }) => `${instances} ${changeSource}`).sort(), ["0 seen", "2 seen"]);
+  assert.deepEqual(services.map(({ instances, changeSource }) => `${instances} ${changeSource}`).sort(), [
+    "0 seen",
+    "2 seen",
+  ]);
 });
 
 test("streams the instances of a service with their leases and removal reasons", async () => {

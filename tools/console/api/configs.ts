@@ -98,7 +98,12 @@ export const configRoutes: readonly Route[] = [
     // A preview changes nothing, but is a write route so that a read-only console never parses documents.
     async write(context): Promise<ConfigDiff> {
       const { name, text, baseVersion: from, plainText } = validate(previewSchema, context.body);
-      return (await openToWrite(context, name)).diff(await parse(text), { from, plainText, timeout, signal: context.signal });
+      return (await openToWrite(context, name)).diff(await parse(text), {
+        from,
+        plainText,
+        timeout,
+        signal: context.signal,
+      });
     },
   },
   {

@@ -10,7 +10,14 @@ import type { Route } from "../http/routes.ts";
 import { leaseIdSchema, nonEmptyString, validate } from "../http/validate.ts";
 import type { Contender, LockState } from "../live/lock-scan.ts";
 import { acquireLockView, type LockView } from "../live/lock-view.ts";
-import type { ContenderInfo, Coordination, LockDetail, LockRow, QueueRow, RetryResponse } from "../shared/coordination.ts";
+import type {
+  ContenderInfo,
+  Coordination,
+  LockDetail,
+  LockRow,
+  QueueRow,
+  RetryResponse,
+} from "../shared/coordination.ts";
 
 const maxRows = 2_000;
 /** Maximum number of holders included in a list row. */
@@ -139,7 +146,11 @@ function toContenderInfo(view: LockView, name: string, contender: Contender, clo
 }
 
 /** Releases only if the key still has the create revision that the client saw, so a newer holder is not evicted. */
-async function release(client: Client, { key, token, leaseId, scope }: z.output<typeof releaseSchema>, signal: AbortSignal): Promise<void> {
+async function release(
+  client: Client,
+  { key, token, leaseId, scope }: z.output<typeof releaseSchema>,
+  signal: AbortSignal,
+): Promise<void> {
   const stillExists = client.txn().if(compare(key).createRevision("==", BigInt(token)));
   const { succeeded } = await (scope === "key" ? stillExists.then(op.delete(key)) : stillExists).commit({ signal });
   if (!succeeded) throw new ApiError("CONFLICT", "failed to release: the holder has already released the key");

@@ -72,4 +72,8 @@ function toRow(job: JobInfo): JobRow {
 }
 
 /** An order that was written by hand has no time, which the recipe reports as the epoch. */
-const toOrderRow = ({ by, at, reason }: JobOrder): JobOrderRow => ({ by, at: at.getTime() === 0 ? "" : at.toJSON(), reason });
+const toOrderRow = ({ by, at, reason }: JobOrder): JobOrderRow => ({
+  by,
+  at: at.getTime() === 0 ? "" : at.toJSON(),
+  reason,
+});

@@ -6,7 +6,7 @@ import { ignoreCodes } from "../../diagnostics/client-errors.ts";
 import { readHistory } from "../../diagnostics/index.ts";
 import { ApiError, toApiError } from "../http/api-error.ts";
 import type { RequestContext, Route } from "../http/routes.ts";
-import { revisionSchema, validate } from "../http/validate.ts";
+import { leaseIdSchema, revisionSchema, validate } from "../http/validate.ts";
 import { deleteBatch, deleteGuarded, putGuarded } from "../keys/change-keys.ts";
 import { watchChanges } from "../keys/changes.ts";
 import { type Children, readChildren } from "../keys/children.ts";
@@ -71,11 +71,14 @@ async function listChildren(context: RequestContext): Promise<ChildrenPage> {
   const all = async () => toPage(await readChildren(client, prefix, { from, limit: maxPageSize, signal }));
   return withPermissionFallback(context, prefix, all, async (roots) => {
     if (roots.every(({ scope }) => scope !== "range")) {
-      return { entries: roots.map((root) => ({ ...named(root.from), isPrefix: root.scope === "prefix" })), isLimited: true };
+      return {
+        entries: roots.map((root) => ({ ...named(root.from), isPrefix: root.scope === "prefix" })),
+        isLimited: true,
+      };
     }
     // A range has no name that could stand for its keys, so they are listed.
     const children: ByteString[] = [];
-    for (let start: ByteString | undefined = from ?? prefix; start !== undefined; ) {
+    for (let start: ByteString | undefined = from ?? prefix; start !== undefined;) {
       const [span] = readableSpans(roots, { from: start, to: spanOf(prefix).to });
       if (span === undefined) break;
       const page = await readChildren(client, prefix, { ...span, limit: maxPageSize - children.length, signal });
@@ -122,7 +125,12 @@ async function listKeys(context: RequestContext): Promise<KeyPage> {
     }
     return { keys: keys.map(named) };
   };
-  return withPermissionFallback(context, prefix, () => read([rest]), (roots) => read(readableSpans(roots, rest)));
+  return withPermissionFallback(
+    context,
+    prefix,
+    () => read([rest]),
+    (roots) => read(readableSpans(roots, rest)),
+  );
 }
 
 async function countPrefix(context: RequestContext): Promise<PrefixSize> {
@@ -160,7 +168,9 @@ async function getKey(context: RequestContext): Promise<StoredKey> {
 
 async function getRevision(context: RequestContext): Promise<KeyRevision> {
   const [key] = await context.client.kv.keys(bytesOf(nonEmpty(idIn(context, "key"))), { signal: context.signal });
-  const remaining = await readRemaining(context.client, key?.leaseId ?? 0n, context.signal);
+  // A read without the value does not return the lease, so the page names it.
+  const leaseId = validate(leaseIdSchema, context.query.get("lease") ?? "0");
+  const remaining = await readRemaining(context.client, leaseId, context.signal);
   return { revision: Number(key?.modRevision ?? 0n), ...remaining };
 }
 

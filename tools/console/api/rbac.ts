@@ -78,7 +78,11 @@ function applyRbacRequest(client: Client, body: unknown, signal: AbortSignal): P
 }
 
 /** Adds to the access that the role has. The cluster would replace a permission on the same keys. */
-async function grant(client: Client, request: RbacRequest & { readonly do: "grant" }, signal: AbortSignal): Promise<void> {
+async function grant(
+  client: Client,
+  request: RbacRequest & { readonly do: "grant" },
+  signal: AbortSignal,
+): Promise<void> {
   const { role, access, scope, path } = request;
   if (!(scope === "all" ? "" : path).startsWith(client.namespace)) {
     const cause = `permissions name absolute keys, and this console manages the namespace ${client.namespace}`;
@@ -87,7 +91,10 @@ async function grant(client: Client, request: RbacRequest & { readonly do: "gran
   const { permissions } = await client.auth.roles.get(role, { signal });
   const hasOtherAccess = permissions
     .map(toPermission)
-    .some((held) => held.scope === scope && (scope === "all" || keyOf(held.key.id) === textToKey(path)) && held.access !== access);
+    .some(
+      (held) =>
+        held.scope === scope && (scope === "all" || keyOf(held.key.id) === textToKey(path)) && held.access !== access,
+    );
   const keys = scope === "all" ? { prefix: "" } : scope === "prefix" ? { prefix: path } : path;
   await client.auth.roles.grantPermission(role, hasOtherAccess ? "readwrite" : access, keys, { signal });
 }

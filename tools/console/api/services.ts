@@ -12,7 +12,13 @@ import type { RequestContext, Route } from "../http/routes.ts";
 import { validate } from "../http/validate.ts";
 import type { ChangeSet } from "../live/change-set.ts";
 import { findConfigProblems } from "../live/config-problems.ts";
-import { acquireServiceView, acquireViewOf, identityOf, maxDepartures, type ServiceView } from "../live/service-view.ts";
+import {
+  acquireServiceView,
+  acquireViewOf,
+  identityOf,
+  maxDepartures,
+  type ServiceView,
+} from "../live/service-view.ts";
 import { readablePrefixes } from "../rbac/readable-roots.ts";
 import type { Explanation } from "../shared/explanation.ts";
 import type {

@@ -27,7 +27,9 @@ export async function readRemaining(
 ): Promise<Pick<StoredKey, "leaseRemainingMs">> {
   if (leaseId === 0n) return {};
   // The lease may have expired, or have other keys that the user cannot read. Return the key without a TTL.
-  const lease = await client.lease.timeToLive(leaseId, { signal }).catch(ignoreCodes("PERMISSION_DENIED", "LEASE_NOT_FOUND"));
+  const lease = await client.lease
+    .timeToLive(leaseId, { signal })
+    .catch(ignoreCodes("PERMISSION_DENIED", "LEASE_NOT_FOUND"));
   return lease === undefined ? {} : { leaseRemainingMs: lease.remainingMs };
 }
 

@@ -150,7 +150,11 @@ export class ServiceView implements PooledView {
       this.#changedAtMs.delete(name);
       this.#changedAtMs.set(name, atMs);
       const left = before === undefined ? [] : findDepartures(before, after, vanished);
-      this.#record(name, left.map((departure) => ({ ...departure, atMs, revision })), after);
+      this.#record(
+        name,
+        left.map((departure) => ({ ...departure, atMs, revision })),
+        after,
+      );
     }
     this.#notify([...services, ...this.#evict()]);
   }
@@ -188,7 +192,11 @@ export class ServiceView implements PooledView {
  * The catalog tells an orderly removal from an expiry only for an address that loses its one routed instance. The key of a
  * drained or unhealthy instance is deleted in the same way by a shutdown and by the expiry of its lease.
  */
-function findDepartures(before: Seen, after: Seen, vanished: ReadonlySet<string>): Pick<SeenDeparture, "instance" | "how">[] {
+function findDepartures(
+  before: Seen,
+  after: Seen,
+  vanished: ReadonlySet<string>,
+): Pick<SeenDeparture, "instance" | "how">[] {
   const present = new Set(after.instances.map(identityOf));
   const byId = Map.groupBy(before.instances, ({ id }) => id);
   return before.instances

@@ -1,5 +1,5 @@
 // Sample workload for the screenshots: services, locks, an election, a queue and configuration.
-import { Election, Mutex, openSession, Queue, Registry, Semaphore } from "../../../../recipes/index.ts";
+import { Election, Mutex, openSession, Queue, Registry, Semaphore, startSchedule } from "../../../../recipes/index.ts";
 import { type Client, connect } from "../../../../sdk/index.ts";
 import { sleep } from "../../../support/wait.ts";
 
@@ -42,6 +42,7 @@ export async function openShop(endpoints: readonly string[]): Promise<Shop> {
   new Mutex(client, "locks/orders/42", { session: third! }).acquire().catch(gone);
   await new Election(client, "leaders/reports", { session: first! }).campaign("reports-1");
   await new Semaphore(client, "limits/exports", { permits: 2, session: second! }).acquire();
+  const nightly = startSchedule(client, "jobs/nightly-report", "0 3 * * *", () => undefined);
   const queue = new Queue(client, "jobs/invoices");
   for (let request = 1_001; request <= 1_005; request++) await queue.add(`order ${request}`);
   for (const [key, value] of Object.entries(settings)) await client.kv.put(key, JSON.stringify(value, null, 2));
@@ -58,6 +59,7 @@ export async function openShop(endpoints: readonly string[]): Promise<Shop> {
     async [Symbol.asyncDispose]() {
       ending.abort();
       await busy;
+      await nightly.close();
       await client.close();
     },
   };

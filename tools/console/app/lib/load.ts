@@ -73,7 +73,8 @@ export function usePolled<T>(
         const error = toRequestError(reason);
         // What the user may no longer read does not stay on the page.
         const isDenied = error.code === "FORBIDDEN";
-        if (!signal.aborted) setState((old) => ({ ...(old.id === id && !isDenied ? old : { loadedAtMs: 0 }), id, error }));
+        if (!signal.aborted)
+          setState((old) => ({ ...(old.id === id && !isDenied ? old : { loadedAtMs: 0 }), id, error }));
         if (isFixed && error.code === "NOT_FOUND") return undefined;
         return isDenied ? maxPauseMs : intervalMs;
       }

@@ -92,7 +92,13 @@ export function App(): JSX.Element {
         <HeaderControls />
       </header>
       {/* Another user gets new components. After an expiry they are only hidden, so that their user can continue. */}
-      <main id="content" key={state?.user} ref={content} tabIndex={-1} class={state?.isLoginRequired ? "locked" : undefined}>
+      <main
+        id="content"
+        key={state?.user}
+        ref={content}
+        tabIndex={-1}
+        class={state?.isLoginRequired ? "locked" : undefined}
+      >
         <ReadOnlyHint />
         {!isKnown ? (
           <Waiting error={error} />

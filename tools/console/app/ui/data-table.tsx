@@ -27,7 +27,9 @@ export function DataTable<Row>({ caption, columns, rows, empty, keyOf }: DataTab
   if (rows.length === 0 && empty !== undefined) return empty;
   const shown = columns.filter(({ isOmitted }) => !isOmitted);
   const classOf = ({ isNumber, isMinor, isAction }: Column<Row>): string | undefined =>
-    [isNumber ? "number" : "", isMinor ? "minor" : "", isAction ? "action" : ""].filter((name) => name !== "").join(" ") || undefined;
+    [isNumber ? "number" : "", isMinor ? "minor" : "", isAction ? "action" : ""]
+      .filter((name) => name !== "")
+      .join(" ") || undefined;
   return (
     // biome-ignore lint/a11y/noNoninteractiveTabindex: the table must be scrollable by keyboard
     <section class="table" aria-label={caption} tabIndex={0}>

@@ -10,7 +10,12 @@ const text = texts({
     waiting: "The request has been sent. Waiting for its result…",
     kept: "To discard what you entered, close the dialog with ×.",
   },
-  zh: { close: "关闭", cancel: "取消", waiting: "请求已发送，正在等待结果……", kept: "如需放弃已输入的内容，请点击 × 关闭对话框。" },
+  zh: {
+    close: "关闭",
+    cancel: "取消",
+    waiting: "请求已发送，正在等待结果……",
+    kept: "如需放弃已输入的内容，请点击 × 关闭对话框。",
+  },
 });
 
 export interface DialogProps {

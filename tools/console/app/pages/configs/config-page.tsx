@@ -82,7 +82,13 @@ export function ConfigPage({ name }: { readonly name: string }): JSX.Element {
         />
       )}
       {value?.rollout !== undefined && (
-        <Rollout name={name} rollout={value.rollout} history={value.history} stableVersion={stableVersion} onAction={setAction} />
+        <Rollout
+          name={name}
+          rollout={value.rollout}
+          history={value.history}
+          stableVersion={stableVersion}
+          onAction={setAction}
+        />
       )}
       {value !== undefined && <Instances instances={value.instances} />}
       {stableVersion > 0 && <Values name={name} version={stableVersion} />}
@@ -123,7 +129,11 @@ function Rollout({ name, rollout, history, stableVersion, onAction }: RolloutPro
           {t.promote}
         </button>
       )}
-      <button type="button" class="danger" onClick={() => onAction({ kind: "withdraw", version, stableVersion, previousVersion })}>
+      <button
+        type="button"
+        class="danger"
+        onClick={() => onAction({ kind: "withdraw", version, stableVersion, previousVersion })}
+      >
         {t.withdraw}
       </button>
     </div>

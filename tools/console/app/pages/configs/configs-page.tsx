@@ -9,7 +9,7 @@ import { Link, navigate, pathTo } from "../../lib/router.tsx";
 import { Age } from "../../ui/age.tsx";
 import { DataTable } from "../../ui/data-table.tsx";
 import { EmptyState } from "../../ui/empty-state.tsx";
-import { Progress, PartialNotice } from "../../ui/notice.tsx";
+import { PartialNotice, Progress } from "../../ui/notice.tsx";
 import { Badge, Page, Section } from "../../ui/page.tsx";
 import { SearchField } from "../../ui/search-field.tsx";
 import { NameLink, TruncatedText } from "../../ui/truncated-text.tsx";

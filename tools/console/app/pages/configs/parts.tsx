@@ -5,7 +5,7 @@ import { texts } from "../../lib/language.ts";
 import { type Loaded, useLoaded } from "../../lib/load.ts";
 import { count } from "../../lib/number.ts";
 import { DataTable } from "../../ui/data-table.tsx";
-import { Notice, Progress, PartialNotice } from "../../ui/notice.tsx";
+import { Notice, PartialNotice, Progress } from "../../ui/notice.tsx";
 import { TruncatedText } from "../../ui/truncated-text.tsx";
 
 const text = texts({

@@ -1,7 +1,13 @@
 // Publishes a release in two steps: edit the values, then review the changes and choose who receives them.
 import type { JSX, TargetedSubmitEvent } from "preact";
 import { useState } from "preact/hooks";
-import type { CanaryRequest, ConfigDetail, ConfigDiff, PreviewRequest, PublishRequest } from "../../../shared/configs.ts";
+import type {
+  CanaryRequest,
+  ConfigDetail,
+  ConfigDiff,
+  PreviewRequest,
+  PublishRequest,
+} from "../../../shared/configs.ts";
 import { get, post } from "../../lib/api.ts";
 import { texts } from "../../lib/language.ts";
 import { useMutation } from "../../lib/use-mutation.ts";
@@ -210,7 +216,12 @@ function Review(props: ReviewProps): JSX.Element {
           <Field label={t.message}>
             <input value={message} onInput={({ currentTarget }) => change({ message: currentTarget.value })} />
           </Field>
-          <Choice label={t.audience} options={t.audiences} value={audience} onChange={(next) => change({ audience: next })} />
+          <Choice
+            label={t.audience}
+            options={t.audiences}
+            value={audience}
+            onChange={(next) => change({ audience: next })}
+          />
           {audience !== "all" && (
             <Field label={t.selectors[audience]}>
               <input
@@ -218,7 +229,9 @@ function Review(props: ReviewProps): JSX.Element {
                 pattern={selectorPatterns[audience]}
                 spellcheck={false}
                 value={selectors[audience]}
-                onInput={({ currentTarget }) => change({ selectors: { ...selectors, [audience]: currentTarget.value } })}
+                onInput={({ currentTarget }) =>
+                  change({ selectors: { ...selectors, [audience]: currentTarget.value } })
+                }
               />
             </Field>
           )}

@@ -10,7 +10,7 @@ import { ago, duration, now } from "../../lib/time.ts";
 import { type Column, DataTable } from "../../ui/data-table.tsx";
 import { EmptyState } from "../../ui/empty-state.tsx";
 import { Explained } from "../../ui/explained.tsx";
-import { Progress, PartialNotice } from "../../ui/notice.tsx";
+import { PartialNotice, Progress } from "../../ui/notice.tsx";
 import { Badge, Breadcrumb, Page, Section } from "../../ui/page.tsx";
 import { ContenderName, HeldFor, kindName, WaitsFor } from "./contender.tsx";
 import { ReleaseDialog } from "./release-dialog.tsx";

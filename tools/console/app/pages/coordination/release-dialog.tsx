@@ -24,7 +24,8 @@ const text = texts({
     scope: "Scope",
     key: (name: string) => `Release only ${name}`,
     keyHint: "The holder is notified immediately that it lost the lock. Its other keys are not affected.",
-    keyHintOthers: "The console cannot tell which library this client uses. The Quorate SDK notices the release at once; others may never notice it.",
+    keyHintOthers:
+      "The console cannot tell which library this client uses. The Quorate SDK notices the release at once; others may never notice it.",
     lease: "Revoke the holder's lease",
     leaseHint: (n: string) => `Also deletes the other keys attached to the lease (${n}):`,
     leaseAlone: "No other keys are attached to the lease.",

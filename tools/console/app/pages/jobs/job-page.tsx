@@ -140,7 +140,11 @@ function Results({ results }: Pick<JobRow, "results">): JSX.Element {
           { title: t.result, cell: (result) => <Outcome {...result} /> },
           { title: t.duration, cell: durationOf },
           { title: jobText().instance, isMinor: true, cell: ({ by }) => <TruncatedText>{by}</TruncatedText> },
-          { title: t.requestedBy, isMinor: true, cell: ({ requestedBy = "—" }) => <TruncatedText>{requestedBy}</TruncatedText> },
+          {
+            title: t.requestedBy,
+            isMinor: true,
+            cell: ({ requestedBy = "—" }) => <TruncatedText>{requestedBy}</TruncatedText>,
+          },
         ]}
       />
       {results.some(({ state }) => state === "failed") && <small>{t.errors}</small>}

@@ -95,7 +95,11 @@ export function OrderDialog({ action, job: { name, kind }, onClose }: OrderDialo
         <p>{kind === "singleton" && action !== "run" ? t.singleton[action] : t[action].effect}</p>
         {action !== "resume" && (
           <Field label={t.reason} hint={t.reasonHint}>
-            <input maxLength={maxReasonLength} value={reason} onInput={({ currentTarget }) => setReason(currentTarget.value)} />
+            <input
+              maxLength={maxReasonLength}
+              value={reason}
+              onInput={({ currentTarget }) => setReason(currentTarget.value)}
+            />
           </Field>
         )}
         <ErrorNotice error={error} loadedAtMs={0} />

@@ -95,7 +95,8 @@ export interface KeyHistoryViewProps {
 
 /** Loads the newest versions, and older pages on request. */
 function useHistory(id: KeyId, revision: number | undefined) {
-  const pathOf = (query: Record<string, string>): string => `/keys/history?${new URLSearchParams({ key: id, ...query })}`;
+  const pathOf = (query: Record<string, string>): string =>
+    `/keys/history?${new URLSearchParams({ key: id, ...query })}`;
   // Earlier lives of the key are searched only on request, or if the key no longer exists.
   const first = useLoaded<KeyHistory>(
     revision === undefined ? undefined : pathOf({ now: String(revision), ...(revision === 0 && { all: "" }) }),
@@ -135,7 +136,9 @@ export function KeyHistoryView({ id, revision, onRestored }: KeyHistoryViewProps
     <details class="history" open={wanted} onToggle={({ currentTarget }) => setOpen(currentTarget.open)}>
       <summary>{t.history}</summary>
       <ErrorNotice error={error} loadedAtMs={0} />
-      {history !== undefined && history.versions.length > 0 && <Versions id={id} history={history} onRestored={onRestored} />}
+      {history !== undefined && history.versions.length > 0 && (
+        <Versions id={id} history={history} onRestored={onRestored} />
+      )}
       {isLoading || history === undefined ? (
         error === undefined && <p class="quiet">{t.loading}</p>
       ) : history.before === "more" || history.before === "unknown" ? (

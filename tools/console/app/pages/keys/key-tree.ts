@@ -99,7 +99,8 @@ export class KeyTree {
     this.#prefixes.value = new Map(shown);
     // Hidden prefixes, such as a "/" that has no row, cost no request.
     const visible = new Set(this.rows.value.flatMap((row) => (row.kind === "entry" && row.isOpen ? row.entry.id : [])));
-    for (const [id, old] of shown) if ((id === "" || visible.has(id)) && !old.isLoading) await this.#reload(id, old, request);
+    for (const [id, old] of shown)
+      if ((id === "" || visible.has(id)) && !old.isLoading) await this.#reload(id, old, request);
   }
 
   /** Reads as many pages as were loaded. */

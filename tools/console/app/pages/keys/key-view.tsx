@@ -75,7 +75,8 @@ export function KeyView({ id, onTreeChanged }: KeyViewProps): JSX.Element {
   const [isEditing, setEditing] = useState(() => drafts.has(id));
   // The key as it was when the dialog opened, so that a write the user has not seen makes the delete fail.
   const [removed, setRemoved] = useState<StoredKey>();
-  const polled = useLoaded<KeyRevision>(`/keys/revision?${query}`, { intervalMs: refreshMs });
+  const lease = value?.leaseId === undefined ? "" : `&lease=${value.leaseId}`;
+  const polled = useLoaded<KeyRevision>(`/keys/revision?${query}${lease}`, { intervalMs: refreshMs });
   const stored = polled.error?.code === "FORBIDDEN" ? undefined : value;
   const latest = polled.value?.revision;
   const isGone = error?.code === "NOT_FOUND";

@@ -80,7 +80,8 @@ export function useSearch(wanted: string, mode: SearchMode): Search {
     try {
       const query = new URLSearchParams({ prefix: wanted, from: next });
       const page = await get<KeyPage>(`/keys/list?${query}`, { signal });
-      if (!signal.aborted) setState((old) => ({ ...old, keys: [...old.keys, ...page.keys], next: page.next, error: undefined }));
+      if (!signal.aborted)
+        setState((old) => ({ ...old, keys: [...old.keys, ...page.keys], next: page.next, error: undefined }));
     } catch (reason) {
       // The next scroll retries the request.
       if (!signal.aborted) setState((old) => ({ ...old, error: toRequestError(reason) }));

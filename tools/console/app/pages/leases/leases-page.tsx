@@ -9,7 +9,7 @@ import { Link, navigate, pathTo, query } from "../../lib/router.tsx";
 import { duration } from "../../lib/time.ts";
 import { type Column, DataTable } from "../../ui/data-table.tsx";
 import { EmptyState } from "../../ui/empty-state.tsx";
-import { Progress, PartialNotice } from "../../ui/notice.tsx";
+import { PartialNotice, Progress } from "../../ui/notice.tsx";
 import { Page, Section } from "../../ui/page.tsx";
 import { Pager } from "../../ui/pager.tsx";
 import { Countdown, LastRenewed } from "./countdown.tsx";

@@ -4,7 +4,7 @@ import type { RbacState } from "../../../shared/rbac.ts";
 import { session } from "../../lib/api.ts";
 import { texts } from "../../lib/language.ts";
 import { useLoaded } from "../../lib/load.ts";
-import { Notice, Progress, PartialNotice } from "../../ui/notice.tsx";
+import { Notice, PartialNotice, Progress } from "../../ui/notice.tsx";
 import { Page, Section } from "../../ui/page.tsx";
 import { DisableAuthDialog, EnableAuthDialog } from "./auth-dialogs.tsx";
 import { permissionText } from "./permission-text.ts";

@@ -197,7 +197,15 @@ function Grant({ role, ...step }: StepProps & { readonly role: string }): JSX.El
       </Field>
       {scope !== "all" && (
         <Field label={text().path} {...(scope === "prefix" ? { hint: text().placeHint } : {})}>
-          <input value={path} onInput={({ currentTarget }) => setPath(currentTarget.value)} class="mono" required autocomplete="off" spellcheck={false} placeholder="/app/" />
+          <input
+            value={path}
+            onInput={({ currentTarget }) => setPath(currentTarget.value)}
+            class="mono"
+            required
+            autocomplete="off"
+            spellcheck={false}
+            placeholder="/app/"
+          />
         </Field>
       )}
     </RbacDialog>

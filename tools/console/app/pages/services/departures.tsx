@@ -16,7 +16,8 @@ const text = texts({
     how: "Reason",
     hows: { deregistered: "Deregistered or drained", vanished: "Expired or deleted", unknown: "Unknown" },
     hints: {
-      deregistered: "The instance was marked as leaving, by its own shutdown or by a drain, before its key was removed.",
+      deregistered:
+        "The instance was marked as leaving, by its own shutdown or by a drain, before its key was removed.",
       unknown: "The instance received no traffic or shared its address, so a crash looks the same as a shutdown.",
       vanished: "The lease expired after a crash or network partition, or the key was deleted.",
     },

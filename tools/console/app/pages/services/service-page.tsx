@@ -12,7 +12,7 @@ import { type Column, DataTable } from "../../ui/data-table.tsx";
 import { EmptyState } from "../../ui/empty-state.tsx";
 import { Explained } from "../../ui/explained.tsx";
 import { Meter } from "../../ui/meter.tsx";
-import { type Level, Notice, Progress, PartialNotice } from "../../ui/notice.tsx";
+import { type Level, Notice, PartialNotice, Progress } from "../../ui/notice.tsx";
 import { Badge, Breadcrumb, Page, Section, Stat, Stats } from "../../ui/page.tsx";
 import { TruncatedText } from "../../ui/truncated-text.tsx";
 import { ConfigProblems } from "./config-problems.tsx";

@@ -10,7 +10,7 @@ import { navigate, pathTo, query } from "../../lib/router.tsx";
 import { ago, duration, now } from "../../lib/time.ts";
 import { DataTable } from "../../ui/data-table.tsx";
 import { EmptyState } from "../../ui/empty-state.tsx";
-import { Notice, Progress, PartialNotice } from "../../ui/notice.tsx";
+import { Notice, PartialNotice, Progress } from "../../ui/notice.tsx";
 import { Badge, Page } from "../../ui/page.tsx";
 import { matcherOf, SearchField } from "../../ui/search-field.tsx";
 import { NameLink } from "../../ui/truncated-text.tsx";

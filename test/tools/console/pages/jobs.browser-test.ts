@@ -1,0 +1,84 @@
+// Browser tests of the jobs page, and of retrying dead letters.
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import { test } from "node:test";
+import { inspectJob, Queue, startSchedule, startSingleton } from "../../../../recipes/index.ts";
+import { connect } from "../../../../sdk/index.ts";
+import { startTestServer } from "../../../../server/testing/index.ts";
+import { waitFor } from "../../../support/wait.ts";
+import { startConsole } from "../console.ts";
+import { expectAccessible, ignoreStatus, openPage } from "./browser.ts";
+import { logIn, password } from "./every-page.ts";
+
+test("a limited user finds a failing schedule, pauses it, runs it and resumes it", async () => {
+  await using member = await startTestServer();
+  await using client = await connect({ endpoints: member.endpoint, credentials: { username: "root", password } });
+  for (const name of ["root", "ann"]) {
+    await client.auth.roles.add(name);
+    await client.auth.users.add(name, password);
+    await client.auth.users.grantRole(name, name);
+  }
+  for (const keys of ["jobs/report", { prefix: "jobs/report/" }, { prefix: "shop/" }]) {
+    await client.auth.roles.grantPermission("ann", "readwrite", keys);
+  }
+  await client.auth.enable();
+  let isFixed = false;
+  const report = (): void => {
+    if (!isFixed) throw Object.assign(new TypeError("hunter2"), { code: "E_REPORT" });
+  };
+  await using schedule = startSchedule(client, "jobs/report", "0 3 1 1 *", report);
+  schedule.on("warning", () => {});
+  await using _cleanup = startSingleton(client, "shop/cleanup", ({ signal }) => once(signal, "abort"));
+  await using _hidden = startSchedule(client, "jobs/payroll", "0 3 1 1 *", () => undefined);
+  await waitFor("all jobs have started", async () => (await inspectJob(client, "jobs/payroll"))?.nextRunAt !== undefined);
+
+  await using server = await startConsole({ endpoints: member.endpoint });
+  await using browserPage = await openPage(`${server.url}jobs`);
+  const { page, errors } = browserPage;
+  const order = async (name: string, reason?: string): Promise<void> => {
+    await page.getByRole("button", { name: new RegExp(`^${name}.*…`) }).click();
+    if (reason !== undefined) await page.getByLabel("Reason").fill(reason);
+    await page.getByRole("dialog").getByRole("button", { name, exact: true }).click();
+    await page.getByRole("dialog").waitFor({ state: "detached" });
+  };
+  await logIn(page, "ann");
+  await page.getByRole("row", { name: /^shop.cleanup Active Singleton/ }).waitFor();
+  await page.getByRole("row", { name: /^jobs.report Active 0 3 1 1 \* .*in \d/ }).waitFor();
+  await page.getByText("Only jobs that you have permission to read").waitFor();
+  assert.doesNotMatch(await page.content(), /payroll/);
+  await expectAccessible(page);
+
+  await page.getByRole("link", { name: "jobs/report" }).click();
+  await order("Run");
+  await page.getByRole("row", { name: /Failed TypeError E_REPORT [\d.]+ (ms|sec).* ann$/ }).waitFor();
+  await order("Pause", "<b>broken</b>");
+  await page.getByText(/Paused by ann · .* ago · <b>broken<\/b>/).waitFor();
+  await expectAccessible(page);
+  isFixed = true;
+  await order("Run");
+  await page.getByRole("row", { name: /Succeeded/ }).waitFor();
+  await order("Resume");
+  await page.getByText("Active").waitFor();
+  assert.equal((await inspectJob(client, "jobs/report"))?.pause, undefined);
+  assert.doesNotMatch(await page.content(), /hunter2/);
+  ignoreStatus(errors, 403);
+});
+
+test("retries the dead letters of a queue", async () => {
+  await using member = await startTestServer();
+  await using client = await connect(member.endpoint);
+  const queue = new Queue(client, "queues/mails", { retry: { maxAttempts: 1 } });
+  await queue.add("hello");
+  const consumer = queue.consume(() => Promise.reject(new Error("no route"))).on("warning", () => {});
+  await waitFor("the item is a dead letter", async () => (await queue.inspect()).deadLetters === 1);
+  await consumer.close();
+  await using server = await startConsole({ endpoints: member.endpoint });
+  await using browserPage = await openPage(`${server.url}coordination?queue=queues/mails`);
+  const { page } = browserPage;
+  await page.getByRole("button", { name: "Retry dead letters" }).click();
+  await expectAccessible(page);
+  await page.getByRole("dialog").getByRole("button", { name: "Retry" }).click();
+  await page.getByText("Dead letters requeued: 1").waitFor();
+  const { ready, deadLetters } = await queue.inspect();
+  assert.deepEqual([ready, deadLetters], [1, 0]);
+});
