@@ -101,8 +101,9 @@ export class HealthMonitor {
     if (hasPaused && this.#run !== undefined) this.#catchUp = this.#poll(this.#run.record);
     this.#run ??= this.#start();
     const { record, firstPoll } = this.#run;
-    await Promise.all([firstPoll, this.#catchUp]).finally(() => {
-      this.#catchUp = undefined;
+    const catchUp = this.#catchUp;
+    await Promise.all([firstPoll, catchUp]).finally(() => {
+      if (this.#catchUp === catchUp) this.#catchUp = undefined;
     });
     if (this.#refusal !== undefined) {
       // The error ends the caller's session, so it must be about the caller's own credentials.

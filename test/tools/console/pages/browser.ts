@@ -13,6 +13,8 @@ const args = [
   "--disable-quic",
   "--disable-sync",
   "--no-first-run",
+  // A process for each tab would make the tests that open every page several times slower.
+  "--process-per-site",
 ];
 
 let browser: Promise<Browser> | undefined;

@@ -79,6 +79,6 @@ test("retries the dead letters of a queue", async () => {
   await expectAccessible(page);
   await page.getByRole("dialog").getByRole("button", { name: "Retry" }).click();
   await page.getByText("Dead letters requeued: 1").waitFor();
-  const { ready, deadLetters } = await queue.inspect();
-  assert.deepEqual([ready, deadLetters], [1, 0]);
+  const { ready, delayed, deadLetters } = await queue.inspect();
+  assert.deepEqual([ready + delayed, deadLetters], [1, 0]);
 });

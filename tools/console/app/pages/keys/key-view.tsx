@@ -90,13 +90,9 @@ export function KeyView({ id, onTreeChanged }: KeyViewProps): JSX.Element {
     // Refetch the value, which may be large, only when its revision has changed.
     if (isOld && !isEditing) reload();
   }, [latest, isOld, isEditing]);
-  useEffect(() => {
-    // A revision poll succeeded, so retry the failed request.
-    if (error !== undefined && !isGone) reload();
-  }, [polled.loadedAtMs]);
   const failure =
     error === undefined
-      ? { error: polled.error, loadedAtMs: Math.max(loadedAtMs, polled.loadedAtMs) }
+      ? { error: polled.error, loadedAtMs: stored === undefined ? 0 : Math.max(loadedAtMs, polled.loadedAtMs) }
       : { error, loadedAtMs };
 
   const done = (): void => {

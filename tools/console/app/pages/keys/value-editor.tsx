@@ -218,7 +218,7 @@ function Review(props: {
         <button type="button" class="primary" disabled={isBusy || isSame} onClick={() => void onSave()}>
           {text().save}
         </button>
-        <button type="button" onClick={onBack}>
+        <button type="button" disabled={isBusy} onClick={onBack}>
           {text().back}
         </button>
       </div>
