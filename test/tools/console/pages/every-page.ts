@@ -29,10 +29,12 @@ interface PageRow {
   readonly path: string;
   /** Text that the page shows to root, and to no user without permissions. */
   readonly shows: string;
+  /** Every user who has logged in may see the whole page. */
+  readonly isPublic?: boolean;
 }
 
 const pagesOf = (leaseId: string): readonly PageRow[] => [
-  { path: "overview", shows: "Reachable members" },
+  { path: "overview", shows: "Reachable members", isPublic: true },
   { path: "services", shows: "payroll" },
   { path: "services/payroll", shows: "10.9.8.7" },
   { path: "configs", shows: "releases/payroll" },
@@ -151,6 +153,7 @@ export async function openEveryPage({ canWrite = true, hasAuth = true }: SiteOpt
   /** Runs `check` on one tab after the other, and names the page that fails. */
   const onEveryPage = async (check: (tab: Tab) => Promise<unknown>): Promise<void> => {
     for (const tab of tabs) {
+      await tab.page.bringToFront();
       await check(tab).catch(async (cause: unknown) => {
         throw new Error(`${tab.path} shows: ${await tab.page.locator("body").innerText()}`, { cause });
       });

@@ -16,7 +16,7 @@ test("no page keeps what an earlier user saw", async (t) => {
   const expectAnn = () =>
     onEveryPage(async (tab) => {
       await tab.page.getByRole("banner").getByText("ann", { exact: true }).waitFor();
-      await expectForgotten(tab);
+      if (!tab.isPublic) await expectForgotten(tab);
     });
   const returnAsRoot = async (): Promise<void> => {
     await key.getByRole("button", { name: "Log out" }).click();

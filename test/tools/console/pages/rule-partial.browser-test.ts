@@ -37,7 +37,7 @@ test("every page says what it leaves out, and leads to the rest", async (t) => {
     await site.onEveryPage(async (tab) => {
       await tab.page.getByRole("banner").getByText("ann", { exact: true }).waitFor();
       const denial = tab.page.getByText(/permission denied|You have no permissions/i);
-      await tab.page.locator(".partial").or(denial).first().waitFor();
+      if (!tab.isPublic) await tab.page.locator(".partial").or(denial).first().waitFor();
     });
   });
 
