@@ -209,3 +209,28 @@ test("with auth enabled, the overview requires a login", async () => {
   await callApi(shown, "/logout", { body: {}, cookie });
   assert.equal((await callApi(shown, "/overview", { cookie })).status, 401);
 });
+
+test("switches to the caller's credentials when the cluster refuses those of the monitor", async () => {
+  await using server = await quorateTarget().start();
+  await using client = await connect({ endpoints: server.endpoint, credentials: { username: "root", password: "secret" } });
+  await using shown = await startConsole({ endpoints: server.endpoint });
+  const logIn = async (name: string) => (await callApi(shown, "/login", { body: { name, password: "secret" } })).cookie;
+  const expectCurrent = async (cookie: string | undefined): Promise<void> => {
+    const { revision } = await client.kv.put("changed", "");
+    await waitFor("the overview has a later sample", async () => {
+      const [member] = (await callApi<Overview>(shown, "/overview", { cookie })).body.members;
+      assert.doesNotMatch(member?.outage?.reason ?? "", /authentication failed|user name/);
+      return (member?.revision ?? 0) >= revision;
+    });
+  };
+  await expectCurrent(undefined);
+  await client.auth.roles.add("root");
+  for (const name of ["root", "bob"]) {
+    await client.auth.users.add(name, "secret");
+    await client.auth.users.grantRole(name, "root");
+  }
+  await client.auth.enable();
+  await expectCurrent(await logIn("bob"));
+  await client.auth.users.changePassword("bob", "another");
+  await expectCurrent(await logIn("root"));
+});

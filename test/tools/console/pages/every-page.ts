@@ -23,7 +23,7 @@ export const password = "secret";
 export const quietLogger = { debug() {}, info() {}, warn() {}, error() {} };
 
 /** Many tabs share one browser, on a machine that may be loaded. */
-const timeoutMs = 90_000;
+export const timeoutMs = 90_000;
 
 interface PageRow {
   readonly path: string;

@@ -2,8 +2,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { openSession, Registry } from "../../../../recipes/index.ts";
+import type { Overview } from "../../../../tools/console/shared/overview.ts";
 import { openPage } from "./browser.ts";
-import { contentOf, logIn, openEveryPage, type Site } from "./every-page.ts";
+import { contentOf, logIn, openEveryPage, type Site, timeoutMs } from "./every-page.ts";
 
 const expectNoOutage = (site: Site): Promise<void> =>
   site.onEveryPage(async (tab) => {
@@ -21,6 +22,7 @@ test("refused credentials are not an outage", async () => {
 
   // The health monitor polls with the credentials of bob.
   await using colleague = await openPage(site.url);
+  colleague.page.setDefaultTimeout(timeoutMs);
   await logIn(colleague.page, "root");
   await colleague.page.getByText("3 of 3").waitFor();
   await site.context.close();
@@ -28,8 +30,9 @@ test("refused credentials are not an outage", async () => {
   const before = Number((await site.client.kv.put("changed", "")).revision);
   await colleague.page.waitForResponse(async (response) => {
     if (!response.url().endsWith("/api/overview")) return false;
-    const { members } = (await response.json()) as { members: { revision?: number; outage?: unknown }[] };
-    assert.deepEqual(members.flatMap(({ outage }) => outage ?? []), []);
+    const { members } = (await response.json()) as Overview;
+    // A loaded machine can make a member time out, which the console rightly reports.
+    for (const { outage } of members) assert.doesNotMatch(outage?.reason ?? "", /authentication failed|user name/);
     return members.some(({ revision = 0 }) => revision >= before);
   });
 });
