@@ -26,7 +26,7 @@ test("a limited user reaches every readable key once, and no other", async () =>
   const { cookie } = await callApi(server, "/login", { body: { name: "ann", password: "secret" } });
 
   const listed: string[] = [];
-  for (let from: string | undefined = "k/"; from !== undefined; ) {
+  for (let from: string | undefined = "k/"; from !== undefined;) {
     const path: string = `/keys/list?${new URLSearchParams({ prefix: "k/", from })}`;
     const { body } = await callApi<KeyPage>(server, path, { cookie });
     listed.push(...body.keys.map(({ id }) => id));
@@ -35,7 +35,10 @@ test("a limited user reaches every readable key once, and no other", async () =>
   assert.deepEqual(listed, readable);
 
   const lines = (await textOf(server, "/keys/search?text=k", { cookie })).trim().split("\n");
-  assert.deepEqual(lines.flatMap((line) => (JSON.parse(line) as SearchUpdate).found.map(({ id }) => id)), readable);
+  assert.deepEqual(
+    lines.flatMap((line) => (JSON.parse(line) as SearchUpdate).found.map(({ id }) => id)),
+    readable,
+  );
 
   const { body } = await callApi<ChildrenPage>(server, "/keys/children?prefix=k/", { cookie });
   assert.deepEqual([body.entries.map(({ id }) => id), body.isLimited], [["k/a/", "k/m", "k/n/", "k/o", "k/z"], true]);

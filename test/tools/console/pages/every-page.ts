@@ -59,7 +59,7 @@ export interface Tab extends PageRow {
 
 /** Disposes in reverse order, like `AsyncDisposableStack`, which Node.js 22 lacks. */
 class Resources implements AsyncDisposable {
-  #all: AsyncDisposable[] = [];
+  readonly #all: AsyncDisposable[] = [];
 
   use<T extends AsyncDisposable>(resource: T): T {
     this.#all.push(resource);
@@ -68,7 +68,7 @@ class Resources implements AsyncDisposable {
 
   move(): Resources {
     const moved = new Resources();
-    moved.#all = this.#all.splice(0);
+    moved.#all.push(...this.#all.splice(0));
     return moved;
   }
 
@@ -95,7 +95,9 @@ async function addData(client: Client, stack: Resources): Promise<string> {
   await new ConfigReleases(client, "releases/payroll").publish({ bonusRate: 1 }, { create: true });
   await new Election(client, "leaders/payroll", { session }).campaign("treasurer");
   stack.use(startSchedule(client, "jobs/payroll", "0 3 1 1 *", () => undefined, { session }));
-  const shards = stack.use(startShards(client, "shards/payroll", { shards: 2, session }, ({ signal }) => once(signal, "abort")));
+  const shards = stack.use(
+    startShards(client, "shards/payroll", { shards: 2, session }, ({ signal }) => once(signal, "abort")),
+  );
   await shards.waitForJoin();
   const queue = new Queue(client, "queues/payroll", { retry: { maxAttempts: 1 } });
   await queue.add("January");
@@ -142,11 +144,15 @@ export async function openEveryPage({ canWrite = true, hasAuth = true }: SiteOpt
   context.on("close", ignoreFailedRequests);
   if (hasAuth) await logIn(first, "root");
 
-  const menu = await first.getByRole("navigation").getByRole("link").evaluateAll((links) => links.map((link) => link.getAttribute("href")));
+  const menu = await first
+    .getByRole("navigation")
+    .getByRole("link")
+    .evaluateAll((links) => links.map((link) => link.getAttribute("href")));
   assert.deepEqual(menu, [...new Set(rows.map(({ path }) => `/ui/${path.split(/[/?]/)[0]}`))], "every page has a row");
   const tabs: Tab[] = [];
   for (const row of rows) {
-    const page = tabs.length === 0 ? first : (await context.newPage()).on("pageerror", (error) => errors.push(String(error)));
+    const page =
+      tabs.length === 0 ? first : (await context.newPage()).on("pageerror", (error) => errors.push(String(error)));
     await page.goto(url + row.path);
     tabs.push({ ...row, page });
   }
@@ -162,7 +168,15 @@ export async function openEveryPage({ canWrite = true, hasAuth = true }: SiteOpt
   await onEveryPage((tab) => contentOf(tab).waitFor());
   const pageAt = (path: string): Page => tabs.find((tab) => tab.path.startsWith(path))!.page;
   const resources = stack.move();
-  return { members, client, url, context, pageAt, onEveryPage, [Symbol.asyncDispose]: () => resources[Symbol.asyncDispose]() };
+  return {
+    members,
+    client,
+    url,
+    context,
+    pageAt,
+    onEveryPage,
+    [Symbol.asyncDispose]: () => resources[Symbol.asyncDispose](),
+  };
 }
 
 export type Site = Awaited<ReturnType<typeof openEveryPage>>;

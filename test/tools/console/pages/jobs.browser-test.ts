@@ -30,7 +30,10 @@ test("a limited user finds a failing schedule, pauses it, runs it and resumes it
   schedule.on("warning", () => {});
   await using _cleanup = startSingleton(client, "shop/cleanup", ({ signal }) => once(signal, "abort"));
   await using _hidden = startSchedule(client, "jobs/payroll", "0 3 1 1 *", () => undefined);
-  await waitFor("all jobs have started", async () => (await inspectJob(client, "jobs/payroll"))?.nextRunAt !== undefined);
+  await waitFor(
+    "all jobs have started",
+    async () => (await inspectJob(client, "jobs/payroll"))?.nextRunAt !== undefined,
+  );
 
   await using server = await startConsole({ endpoints: member.endpoint });
   await using browserPage = await openPage(`${server.url}jobs`);

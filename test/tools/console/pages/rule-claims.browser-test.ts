@@ -32,7 +32,7 @@ test("refused credentials are not an outage", async () => {
     if (!response.url().endsWith("/api/overview")) return false;
     const { members } = (await response.json()) as Overview;
     // A loaded machine can make a member time out, which the console rightly reports.
-    for (const { outage } of members) assert.doesNotMatch(outage?.reason ?? "", /authentication failed|user name/);
+    for (const { outage } of members) assert.doesNotMatch(outage?.reason ?? "", /authentication|user name/);
     return members.some(({ revision = 0 }) => revision >= before);
   });
 });
@@ -69,7 +69,9 @@ test("removals and exports are described as far as they are known", async () => 
   const last = await start("mailer", "c:1");
   await pageAt("services").getByRole("link", { name: "mailer" }).waitFor();
   await last.registration.close();
-  await pageAt("services").getByRole("row", { name: /^mailer 0 No instances/ }).waitFor();
+  await pageAt("services")
+    .getByRole("row", { name: /^mailer 0 No instances/ })
+    .waitFor();
 
   const keys = pageAt("keys?prefix");
   await keys.goto(`${site.url}keys`);

@@ -13,7 +13,10 @@ test("every page follows the cluster, reports an outage and recovers", async (t)
 
   await t.test("explanations, lists and counts follow changes", async () => {
     await new Queue(client, "queues/payroll").deadLetters.retryAll();
-    await pageAt("coordination?queue").getByRole("region", { name: "Status" }).getByText("0 in the dead letter queue").waitFor();
+    await pageAt("coordination?queue")
+      .getByRole("region", { name: "Status" })
+      .getByText("0 in the dead letter queue")
+      .waitFor();
     await client.kv.put("payroll/bonus", "1");
     await pageAt("keys?prefix").getByRole("treeitem", { name: "bonus" }).waitFor();
     await pageAt("keys?prefix").getByText("3 keys").waitFor();
@@ -28,7 +31,10 @@ test("every page follows the cluster, reports an outage and recovers", async (t)
     await client.kv.put("brief", "", { leaseId: lease.id });
     await page.goto(`${site.url}keys?key=brief`);
     const first = await page.getByText(/expires in/).innerText();
-    await page.getByText(/expires in/).filter({ hasNotText: first }).waitFor();
+    await page
+      .getByText(/expires in/)
+      .filter({ hasNotText: first })
+      .waitFor();
     await page.close();
   });
 

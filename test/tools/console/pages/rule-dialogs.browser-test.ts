@@ -35,7 +35,9 @@ async function expectLockedAndKept(page: Page, [open, confirm]: readonly [RegExp
   const fields = await dialog.getByRole("textbox").all();
   for (const field of fields) await field.fill("typed");
   const held = Promise.withResolvers<Route>();
-  await page.route("**/api/**", (route) => (route.request().method() === "POST" ? held.resolve(route) : route.continue()));
+  await page.route("**/api/**", (route) =>
+    route.request().method() === "POST" ? held.resolve(route) : route.continue(),
+  );
   await press(page, confirm);
   const request = await held.promise;
   await dialog.getByText("Waiting for its result").waitFor();
@@ -95,11 +97,19 @@ test("dialogs keep their input, and do only what they show", async (t) => {
   await t.test("a new configuration is refused among other keys", async () => {
     const page = pageAt("configs");
     await page.getByRole("button", { name: "New configuration" }).click();
-    const causes = { payroll: "such as payroll/salary", "payroll/salary": "plain keys", "services/x": "service registry" };
+    const causes = {
+      payroll: "such as payroll/salary",
+      "payroll/salary": "plain keys",
+      "services/x": "service registry",
+    };
     for (const [name, cause] of Object.entries(causes)) {
       await page.getByRole("dialog").getByLabel("Name").fill(name);
       await review(page, "a: 1");
-      await page.getByRole("alert").filter({ hasText: `failed to create ${name}:` }).getByText(cause).waitFor();
+      await page
+        .getByRole("alert")
+        .filter({ hasText: `failed to create ${name}:` })
+        .getByText(cause)
+        .waitFor();
     }
   });
 

@@ -23,7 +23,8 @@ test("every page says what it leaves out, and leads to the rest", async (t) => {
   await t.test("a key that was deleted more than 10,000 revisions ago can be restored", async () => {
     await client.kv.put("lost", "found");
     await client.kv.delete("lost");
-    for (let batch = 0; batch < 51; batch++) await Promise.all(Array.from({ length: 200 }, () => client.kv.put("noise", "")));
+    for (let batch = 0; batch < 51; batch++)
+      await Promise.all(Array.from({ length: 200 }, () => client.kv.put("noise", "")));
     await page.goto(`${url}keys?key=lost`);
     await page.getByRole("button", { name: "Restore" }).click();
     await page.getByRole("dialog").getByRole("button", { name: "Restore" }).click();
@@ -47,15 +48,24 @@ test("every page says what it leaves out, and leads to the rest", async (t) => {
     await client.kv.put("config/shop/limit", "1");
     await using _shop = await connectService({
       name: "shop",
-      connection: { endpoints: site.members.map(({ endpoint }) => endpoint), credentials: { username: "root", password } },
+      connection: {
+        endpoints: site.members.map(({ endpoint }) => endpoint),
+        credentials: { username: "root", password },
+      },
       logger: quietLogger,
-      config: (own) => loadConfig({ schema: z.object({ limit: z.number() }), logger: quietLogger, sources: [clusterSource(own, { prefix: "config/shop/" })] }),
+      config: (own) =>
+        loadConfig({
+          schema: z.object({ limit: z.number() }),
+          logger: quietLogger,
+          sources: [clusterSource(own, { prefix: "config/shop/" })],
+        }),
     });
     await page.goto(`${url}keys?key=config/shop/limit`);
     await page.getByRole("button", { name: "Edit" }).click();
     await page.getByRole("textbox", { name: "New value" }).fill("many");
     await page.getByRole("button", { name: "Review changes" }).click();
     await page.getByRole("button", { name: "Save" }).click();
-    for (const one of [page, site.pageAt("configs")]) await one.getByRole("alert").getByText("config/shop/limit").first().waitFor();
+    for (const one of [page, site.pageAt("configs")])
+      await one.getByRole("alert").getByText("config/shop/limit").first().waitFor();
   });
 });
