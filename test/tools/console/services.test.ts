@@ -37,17 +37,20 @@ test("lists services with their versions and zones, and streams changes", async 
   ]);
   assert.deepEqual(zones, [{ name: "eu-1", count: 3 }]);
 
-  const gone = await waitForLine<ServiceListUpdate>(server, "/services", async (line) => {
+  const emptied = await waitForLine<ServiceListUpdate>(server, "/services", async (line) => {
     // A removal is reported only for a service that the stream has already sent.
     if (line.isWhole) {
       await one.close();
       await client.kv.delete("services/legacy/b:1");
     }
-    return line.gone.includes("legacy");
+    return line.services.some(({ name, instances }) => name === "legacy" && instances === 0);
   });
-  assert.equal(gone.isWhole, false);
+  assert.equal(emptied.isWhole, false);
   const { services } = await waitForLine<ServiceListUpdate>(server, "/services");
-  assert.deepEqual([services.length, services[0]?.instances, services[0]?.changeSource], [1, 2, "seen"]);
+  assert.deepEqual(services.map(({ instances, changeSource }) => `${instances} ${changeSource}`).sort(), [
+    "0 seen",
+    "2 seen",
+  ]);
 });
 
 test("streams the instances of a service with their leases and removal reasons", async () => {
@@ -145,4 +148,22 @@ test("a permission error lists the prefixes that the user can read", async () =>
     assert.equal(instances[0]?.address, "a:1");
   }
   assert.equal((await callApi(server, "/services")).status, 401);
+});
+
+test("gives no reason for a removal that looks the same after a crash and after a shutdown", async () => {
+  await using member = await startTestServer();
+  await using client = await connect(member.endpoint);
+  await using server = await startConsole({ endpoints: member.endpoint });
+  const registry = new Registry(client);
+  await using drained = await registry.register({ service: "s", address: "a:1" });
+  await using replaced = await registry.register({ service: "s", address: "b:1" });
+  await using _successor = await registry.register({ service: "s", address: "b:1" });
+  const { key, address, instanceId } = (await waitForLine<ServiceUpdate>(server, "/services/s")).instances[0]!;
+  await callApi(server, "/instances/drain", { body: { service: "s", key, address, instanceId } });
+  const after = await waitForLine<ServiceUpdate>(server, "/services/s", (line) => line.instances[0]?.health === "drained");
+  assert.deepEqual(after.departures, []);
+  await drained.close();
+  await replaced.close();
+  const { departures } = await waitForLine<ServiceUpdate>(server, "/services/s", (line) => line.departures.length === 2);
+  assert.deepEqual(departures.map(({ address, how }) => `${address} ${how}`), ["b:1 unknown", "a:1 unknown"]);
 });

@@ -4,6 +4,7 @@ import type { JSX } from "preact";
 import { logOut, session } from "../lib/api.ts";
 import { type Language, language, languages, texts } from "../lib/language.ts";
 import { Select } from "../ui/choice.tsx";
+import { toast } from "../ui/toasts.tsx";
 import { TruncatedText } from "../ui/truncated-text.tsx";
 import { theme } from "./preferences.ts";
 
@@ -32,7 +33,6 @@ const text = texts({
 });
 
 export function HeaderControls(): JSX.Element {
-  const { readOnly, readOnlyHint } = text();
   const state = session.value;
   return (
     <div class="account">
@@ -41,20 +41,24 @@ export function HeaderControls(): JSX.Element {
           {text().namespace} <TruncatedText>{state.namespace}</TruncatedText>
         </span>
       )}
-      {state !== undefined && !state.canWrite && (
-        <span class="badge" title={readOnlyHint}>
-          {readOnly}
-        </span>
-      )}
       {state?.user !== undefined && (
         <>
           <strong title={state.user}>{state.user}</strong>
-          <button type="button" onClick={() => void logOut()}>
+          <button type="button" onClick={() => void logOut().catch((error: Error) => toast(error.message))}>
             {text().logOut}
           </button>
         </>
       )}
     </div>
+  );
+}
+
+export function ReadOnlyHint(): JSX.Element | null {
+  if (session.value?.canWrite !== false) return null;
+  return (
+    <p class="quiet read-only">
+      <span class="badge">{text().readOnly}</span> {text().readOnlyHint}
+    </p>
   );
 }
 

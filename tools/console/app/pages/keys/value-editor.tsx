@@ -21,7 +21,7 @@ const text = texts({
     back: "Back to editor",
     cancel: "Discard",
     save: "Save",
-    saved: "Saved",
+    saved: "Saved. If a service rejects the value, it is reported below.",
     difference: "Changes",
     badHex: "Enter each byte as two hex digits, such as 0a ff.",
     newer: "The key was modified after you started editing. You can review the conflict when you save.",
@@ -42,7 +42,7 @@ const text = texts({
     back: "返回编辑",
     cancel: "放弃",
     save: "保存",
-    saved: "已保存",
+    saved: "已保存。如果有服务拒绝该值，将在下方显示。",
     difference: "变更内容",
     badHex: "字节以成对的十六进制数字表示，例如 0a ff。",
     newer: "该键在您开始编辑后已被修改。保存时可查看冲突。",
@@ -218,7 +218,7 @@ function Review(props: {
         <button type="button" class="primary" disabled={isBusy || isSame} onClick={() => void onSave()}>
           {text().save}
         </button>
-        <button type="button" onClick={onBack}>
+        <button type="button" disabled={isBusy} onClick={onBack}>
           {text().back}
         </button>
       </div>
