@@ -59,7 +59,6 @@ async function readJobs(client: Client, found: readonly string[], signal: AbortS
  *
  * @returns `isTruncated` is `true` if the search skipped keys, so that jobs may be missing. Pass a longer `startsWith` then.
  * @throws {TimeoutError} `timeout` (default: `"30s"`) elapsed.
- * @experimental
  * @example
  * const { jobs } = await listJobs(client, { startsWith: "jobs/" });
  * for (const { name, failures } of jobs) console.log(name, failures);

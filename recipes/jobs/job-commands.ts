@@ -10,11 +10,7 @@ import { checkedName, jobPrefix, queuePrefix } from "../ownership/contenders.ts"
 import { type JobInfo, type JobInstance, readJob, type StoredJob } from "./job-info.ts";
 import { type JobOrder, pauseKey, requestKey } from "./job-records.ts";
 
-/**
- * Options of {@link pauseJob} and {@link runJob}. Everyone who may read the job's keys sees both texts.
- *
- * @experimental
- */
+/** Options of {@link pauseJob} and {@link runJob}. Everyone who may read the job's keys sees both texts. */
 export interface JobOrderOptions extends CallOptions {
   /** Who gives the order, in at most 200 characters. Default: the host name and process ID. */
   readonly by?: string | undefined;
@@ -29,7 +25,6 @@ const maxTextLength = 200;
  * `<name>` and `<name>/`.
  *
  * @throws {TimeoutError} `timeout` (default: `"30s"`) elapsed.
- * @experimental
  * @example
  * const job = await inspectJob(client, "jobs/report");
  * console.log(job?.nextRunAt, job?.results[0]?.state);
@@ -51,7 +46,6 @@ export async function inspectJob(
  * @returns `false` if the job was paused already. That pause is kept.
  * @throws {QuorateError} `NOT_FOUND` if there is no such job. `FAILED_PRECONDITION` if an instance has an SDK that would
  *   ignore the order.
- * @experimental
  */
 export async function pauseJob(client: Client, name: string, options: JobOrderOptions = {}): Promise<boolean> {
   const { value, call } = toOrder(client, options);
@@ -63,7 +57,6 @@ export async function pauseJob(client: Client, name: string, options: JobOrderOp
  *
  * @returns `false` if the job was not paused.
  * @throws Like {@link pauseJob}.
- * @experimental
  */
 export async function resumeJob(client: Client, name: string, options: CallOptions = {}): Promise<boolean> {
   return steer(client, name, "resume", options, async (_, signal) => {
@@ -79,7 +72,6 @@ export async function resumeJob(client: Client, name: string, options: CallOptio
  * @returns `false` if an earlier request has not started yet. Its run then serves both.
  * @throws {QuorateError} Like {@link pauseJob}, and `FAILED_PRECONDITION` for a singleton or if no instance is running.
  * @throws {IndeterminateError} The response was lost. Inspect the job before you ask again.
- * @experimental
  */
 export async function runJob(client: Client, name: string, options: JobOrderOptions = {}): Promise<boolean> {
   const { value, call } = toOrder(client, options);
@@ -96,7 +88,6 @@ export async function runJob(client: Client, name: string, options: JobOrderOpti
  * deletes the marker of a {@link runOnce}.
  *
  * @throws {QuorateError} `NOT_FOUND` if there is no such job. `FAILED_PRECONDITION` if an instance is running.
- * @experimental
  */
 export async function deleteJob(client: Client, name: string, options: CallOptions = {}): Promise<void> {
   checkClient(client);

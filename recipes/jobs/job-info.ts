@@ -27,21 +27,13 @@ import {
 } from "./job-records.ts";
 import { decodeCandidate, decodeRecord, nextSlotOf, type ScheduleRecord, splitPattern } from "./schedule-record.ts";
 
-/**
- * A process that runs a job, or stands by for it.
- *
- * @experimental
- */
+/** A process that runs a job, or stands by for it. */
 export interface JobInstance extends LockContender {
   /** Whether its SDK obeys {@link pauseJob} and {@link runJob}. */
   readonly isControllable: boolean;
 }
 
-/**
- * The state of a schedule or singleton, returned by {@link inspectJob}.
- *
- * @experimental
- */
+/** The state of a schedule or singleton, returned by {@link inspectJob}. */
 export interface JobInfo {
   readonly name: string;
   readonly kind: "schedule" | "singleton";

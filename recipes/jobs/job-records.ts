@@ -17,11 +17,7 @@ export const requestKey = (name: string): string => `${controlPrefix(name)}reque
 /** The field `controls` of a candidate that obeys the control keys. */
 export const controlsVersion = 1;
 
-/**
- * A run of a schedule, or of a singleton's task, that has ended.
- *
- * @experimental
- */
+/** A run of a schedule, or of a singleton's task, that has ended. */
 export interface JobResult {
   /** As in {@link ScheduleRun.state}. A singleton records no run that its signal has ended. */
   readonly state: "done" | "failed" | "interrupted";
@@ -36,11 +32,7 @@ export interface JobResult {
   readonly error: { readonly name: string | undefined; readonly code: string | undefined } | undefined;
 }
 
-/**
- * A pause, or a request for a run.
- *
- * @experimental
- */
+/** A pause, or a request for a run. */
 export interface JobOrder {
   /** Who gave it, in their own words. */
   readonly by: string;

@@ -49,7 +49,6 @@ import type { SessionInit } from "../session/session-source.ts";
  *   cluster, and without limit for an instance that is running the task. Also if the task exceeded `runTimeout`
  *   and stopped without calling `done`; `outcome` is then `unknown`.
  *
- * @experimental
  * @example
  * await runOnce(client, "migrations/2026-12-orders", async ({ done }) => {
  *   const { items } = await client.kv.list({ prefix: "order/" });

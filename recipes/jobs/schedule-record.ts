@@ -2,11 +2,7 @@
 
 import { createCron } from "./slot-cursor.ts";
 
-/**
- * The stored record of a run.
- *
- * @experimental
- */
+/** The stored record of a run. */
 export interface ScheduleRun {
   /** The scheduled time of the run, or the start of a requested one. */
   readonly scheduledAt: Date;

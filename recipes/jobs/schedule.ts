@@ -53,11 +53,7 @@ import {
 } from "./singleton.ts";
 import { parseCron, SlotCursor } from "./slot-cursor.ts";
 
-/**
- * Options of {@link startSchedule}.
- *
- * @experimental
- */
+/** Options of {@link startSchedule}. */
 export interface ScheduleOptions extends SingletonOptions {
   /** IANA time zone of the pattern, such as `Europe/Berlin`. Default: `UTC`, so that all instances agree. */
   readonly timeZone?: string;
@@ -87,11 +83,7 @@ export interface ScheduleOptions extends SingletonOptions {
   readonly runTimeout?: Duration;
 }
 
-/**
- * The argument of the job passed to {@link startSchedule}.
- *
- * @experimental
- */
+/** The argument of the job passed to {@link startSchedule}. */
 export interface ScheduleContext extends SingletonContext {
   /** The scheduled time of this run, or the start of a requested one. It is unique, so it can serve as an idempotency key. */
   readonly scheduledAt: Date;
@@ -119,11 +111,7 @@ const maxCrashes = 3;
 /** How long a handover may take without losing slots. It outlasts the session of a successor that has just crashed. */
 const maxHandoverMs = 60_000;
 
-/**
- * A scheduled job, returned by {@link startSchedule}.
- *
- * @experimental
- */
+/** A scheduled job, returned by {@link startSchedule}. */
 export class Schedule
   extends ContextEmitter<{
     /** Emitted on every state transition. */
@@ -548,7 +536,6 @@ export class Schedule
  *
  * @throws {InvalidArgumentError} The pattern or time zone is invalid, or the pattern matches no future time.
  *
- * @experimental
  * @example
  * await using nightly = startSchedule(client, "jobs/report", "0 3 * * *", async ({ scheduledAt, signal }) => {
  *   await fetch(`https://reports.example/${scheduledAt.toISOString()}`, { method: "POST", signal });

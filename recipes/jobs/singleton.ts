@@ -39,16 +39,10 @@ import {
  * - `running`: the task is running here.
  * - `backoff`: the task ended here, and this instance waits before it campaigns again.
  * - `closed`: stopped. Final.
- *
- * @experimental
  */
 export type SingletonState = "waiting" | "running" | "backoff" | "closed";
 
-/**
- * Options of {@link startSingleton}.
- *
- * @experimental
- */
+/** Options of {@link startSingleton}. */
 export interface SingletonOptions extends RecipeOptions {
   /** A label stored with this instance's host name and process ID, visible to other clients. */
   readonly label?: string;
@@ -59,11 +53,7 @@ export interface SingletonOptions extends RecipeOptions {
   readonly restartDelay?: Duration;
 }
 
-/**
- * The argument of the task passed to {@link startSingleton}.
- *
- * @experimental
- */
+/** The argument of the task passed to {@link startSingleton}. */
 export interface SingletonContext {
   /**
    * Aborts when the task must stop: leadership was lost and another instance may start, the job was paused, or `close()`
@@ -85,11 +75,7 @@ export interface Scheduler {
 export const maxRestartDelayMs = 60_000;
 const pauseStepMs = 500;
 
-/**
- * A task that runs on one instance at a time, returned by {@link startSingleton}.
- *
- * @experimental
- */
+/** A task that runs on one instance at a time, returned by {@link startSingleton}. */
 export class Singleton
   extends ContextEmitter<{
     /** Emitted on every state transition. */
@@ -329,7 +315,6 @@ export function isCausedByAbort(signal: AbortSignal, error: unknown): boolean {
  * running. Use `leadership` for writes that must not overlap. If `options.session` is a {@link Session}, the singleton
  * closes when that session is lost; otherwise it opens a new one.
  *
- * @experimental
  * @example
  * import { setTimeout } from "node:timers/promises";
  * await using cleanup = startSingleton(client, "jobs/cleanup", async ({ signal, leadership }) => {

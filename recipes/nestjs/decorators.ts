@@ -74,7 +74,6 @@ export const cronJobsOf = (method: object): readonly CronJob[] => Reflect.getMet
  * @param name The job's name, under which its keys are stored. For a method that several providers inherit, a function
  *   that derives the name from the provider.
  * @param pattern Five cron fields, or six with leading seconds.
- * @experimental
  */
 export function ClusterCron<Provider>(
   name: string | ((provider: Provider) => string),

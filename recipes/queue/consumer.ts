@@ -22,11 +22,7 @@ import { type QueueItem, type Successor, type SuccessorSource, whileSessionLives
 /** Handlers that may continue after their worker has moved on. Beyond this, a stuck handler keeps its worker. */
 const maxStuckHandlers = 100;
 
-/**
- * Options of {@link Queue.consume}.
- *
- * @experimental
- */
+/** Options of {@link Queue.consume}. */
 export interface ConsumerOptions {
   /** Number of items processed concurrently, a positive integer. Default: 1. */
   readonly concurrency?: number;
@@ -54,11 +50,7 @@ export interface ItemSource<T> {
   close(): Promise<void>;
 }
 
-/**
- * Delivers the items of a queue to a handler. Returned by {@link Queue.consume}.
- *
- * @experimental
- */
+/** Delivers the items of a queue to a handler. Returned by {@link Queue.consume}. */
 export class Consumer<T = string>
   extends ContextEmitter<{
     /** The state has changed. */

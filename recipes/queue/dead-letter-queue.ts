@@ -50,8 +50,6 @@ export async function readDeadLetters(
 /**
  * The dead letters of a queue, available as {@link Queue.deadLetters}. All calls retry while the cluster is unavailable
  * and reject with `TimeoutError` after `timeout`. An error's `outcome` says whether a write may have been applied.
- *
- * @experimental
  */
 export class DeadLetterQueue<T> {
   readonly #context: QueueContext;

@@ -72,8 +72,6 @@ export const whileSessionLives = { timeout: Number.POSITIVE_INFINITY } as const;
  *
  * All three retry while the cluster is unavailable. If `timeout` elapses or `signal` aborts, they reject with
  * `TimeoutError` or `AbortError`, whose `outcome` is `unknown` if the request was sent. The call can then be repeated.
- *
- * @experimental
  */
 export class QueueItem<T = string> implements AsyncDisposable {
   /** The ID that the producer gave or received, stable across deliveries. Use it as an idempotency key. */

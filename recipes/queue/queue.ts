@@ -38,11 +38,7 @@ import { StoredLayout } from "./stored-layout.ts";
 
 const producers = new SharedWriters<Producer>("queue-producers");
 
-/**
- * Options of {@link Queue}.
- *
- * @experimental
- */
+/** Options of {@link Queue}. */
 export interface QueueOptions<T> {
   /** Codec for item values. Default: UTF-8 strings. */
   readonly codec?: Codec<T>;
@@ -75,11 +71,7 @@ export interface QueueOptions<T> {
   readonly keyLayout?: "prefix" | "go" | undefined;
 }
 
-/**
- * Options of {@link Queue.add}.
- *
- * @experimental
- */
+/** Options of {@link Queue.add}. */
 export interface AddOptions extends CallOptions {
   /**
    * A custom ID of 1 to 256 bytes. The item is not added if the ID is in use: by an item in any state, including a dead
@@ -106,7 +98,6 @@ const addOptionNames = ["id", "priority", "delay"];
  * Every item is replicated like any other key, so the queue suits durable jobs of a few kilobytes, at up to a few
  * thousand per second. To broadcast messages, use {@link Topic}.
  *
- * @experimental
  * @example Producer
  * const mails = new Queue(client, "queues/mails", { codec: jsonCodec(z.object({ to: z.string() })) });
  * await mails.add({ to: "user@example.com" }, { delay: "10m" });

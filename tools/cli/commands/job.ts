@@ -130,5 +130,4 @@ const remove = onJob(
 
 export const commands: readonly Command[] = [list, show, run, pause, resume, remove].map((command) => ({
   ...command,
-  isExperimental: true,
 }));

@@ -13,7 +13,6 @@ export const commands: readonly Command[] = [
     name: "queue retry",
     usage: "<name>",
     summary: "Requeues all dead letters of a queue",
-    isExperimental: true,
     details:
       "Each item gets all of its attempts again. An item that fails again while the command runs stays a dead letter. " +
       "An interrupted command can be run again. Exits with status 1 if the queue does not exist.",

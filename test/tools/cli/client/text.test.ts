@@ -305,7 +305,8 @@ test("the help states which commands are experimental", async () => {
     assert.match(await helpText(name.split(" ")), /\(experimental\)\..*may change in a minor release/s, name);
   }
   assert.match(await helpText(["quota"]), /as JSON \(experimental\)/);
-  for (const name of ["service", "config", "topic"]) assert.doesNotMatch(await helpText([name]), /experimental/, name);
+  for (const name of ["service", "config", "topic", "job", "queue"])
+    assert.doesNotMatch(await helpText([name]), /experimental/, name);
 });
 
 test("a command warns about a client variable that is unknown or has a member's prefix", async () => {
