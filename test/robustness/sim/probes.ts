@@ -120,15 +120,8 @@ export const recipeProbes = [
   ...["succeeded", "expired", "canceled", "failed", "outlasted a term"].map((outcome) => `waiting read ${outcome}`),
   ...["canary rejected", "canary widened", "canary joined"],
   ...["item redelivered", "item canceled", "duplicate ID skipped", "addition unconfirmed"],
-  ...[
-    "message redelivered",
-    "once completed",
-    "singleton moved",
-    "slot run",
-    "request run",
-    "job paused",
-    "barrier passed",
-  ],
+  ...["message redelivered", "once completed", "barrier passed"],
+  ...["singleton moved", "slot run", "request run", "job paused"],
   ...["shard moved", "last checkpoint of a shard", "request waited for its task", "member stood aside"],
   ...[
     "write applied unconfirmed",
