@@ -51,4 +51,28 @@ export const appMutants: readonly (Mutant & { readonly killedBy: readonly [file:
     broken: '[{ access: "readwrite", prefix: name }];\nconst keyAndPrefix',
     killedBy: ["recipes", "certificates: locks allows"],
   },
+  {
+    name: "apps/lock-not-awaited",
+    description: "A command makes its changes while another has the lock of the namespace.",
+    file: "tools/cli/app/namespace-lock.ts",
+    line: "if (free !== undefined) return free;",
+    broken: "return free ?? { signal: new AbortController().signal };",
+    killedBy: ["apply", "passwords on quorate: a command waits for the lock"],
+  },
+  {
+    name: "apps/outdated-plan",
+    description: "A plan is carried out although the applications have changed since it was shown.",
+    file: "tools/cli/app/carry-out.ts",
+    line: "() => isCurrent(context, client, plan)",
+    broken: "async () => true",
+    killedBy: ["apply", "passwords on quorate: a difference that is outdated"],
+  },
+  {
+    name: "apps/other-namespace-taken-over",
+    description: "An application replaces one that has the same user in another namespace.",
+    file: "tools/cli/app/plan.ts",
+    line: "stored.namespace !== wanted.declaration.namespace",
+    broken: "false",
+    killedBy: ["apply", "passwords on quorate: an application of another namespace"],
+  },
 ];

@@ -3,12 +3,13 @@
 import type { Client, RolePermission } from "../../../sdk/index.ts";
 import type { KeyOrRange } from "../../../sdk/keys/keys.ts";
 import { hasCode, ignoreCodes } from "../../diagnostics/client-errors.ts";
-import { CommandError, UnfinishedError } from "../client/command-error.ts";
+import { CommandError, exitStatus, UnfinishedError } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";
 import { confirm } from "../client/prompt.ts";
 import { type PreparedFile, prepareFile } from "./credentials-file.ts";
-import { rolePrefix } from "./permissions.ts";
-import type { Change, Deletion, Plan } from "./plan.ts";
+import { lockNamespace, type NamespaceLock } from "./namespace-lock.ts";
+import { areEqual, haveSameRange, onePerRange, rolePrefix } from "./permissions.ts";
+import { type Change, type Deletion, isCurrent, isUpToDate, type Plan } from "./plan.ts";
 import { deleteDeclaration, storeDeclaration } from "./stored-declarations.ts";
 
 /** Asks on a terminal, and otherwise requires --yes. @throws CommandError if the changes are not confirmed. */
@@ -24,11 +25,15 @@ export async function confirmChanges(
   throw new CommandError(`failed to change access: it was not confirmed, so nothing was changed; ${remedy}`);
 }
 
-/** Runs steps that change something. Their error says that the command can be run again. */
-export const resumable = <Result>(action: string, steps: () => Promise<Result>): Promise<Result> =>
-  steps().catch((cause: unknown) => {
+/** Runs steps that change something, unless the lock was lost. Their error says that the command can be run again. */
+export async function resumable(action: string, lock: NamespaceLock, steps: () => Promise<void>): Promise<void> {
+  try {
+    lock.check();
+    await steps();
+  } catch (cause) {
     throw new UnfinishedError(`failed to ${action}`, true, cause);
-  });
+  }
+}
 
 /** Runs steps that only read. If the cluster is unavailable, their error says that the command can be run again. */
 export const repeatable = <Result>(action: string, steps: () => Promise<Result>): Promise<Result> =>
@@ -46,7 +51,15 @@ async function updateRole({ auth: { roles } }: Client, { wanted, addsRole, grant
   // grants that may replace read-write access, and then the revocations.
   const widestFirst = granted.toSorted((a, b) => Number(b.type === "readwrite") - Number(a.type === "readwrite"));
   for (const permission of widestFirst) await roles.grantPermission(role, permission.type, keysOf(permission));
-  for (const permission of revoked) await roles.revokePermission(role, keysOf(permission));
+  if (revoked.length === 0) return;
+  // If several ranges start at one key, etcd may add a grant beside the permission that it should replace. A revocation
+  // removes both.
+  const remaining = (await roles.get(role)).permissions.filter((held) => revoked.some((old) => areEqual(old, held)));
+  for (const old of onePerRange(remaining)) {
+    await roles.revokePermission(role, keysOf(old));
+    const narrower = wanted.permissions.find((permission) => haveSameRange(permission, old));
+    if (narrower !== undefined) await roles.grantPermission(role, narrower.type, keysOf(narrower));
+  }
 }
 
 async function updateApplication(
@@ -103,6 +116,7 @@ async function prepareFiles(context: CommandContext, client: Client, plan: Plan)
  * Asks for confirmation if the plan needs it, and makes its changes. Returns the files by user.
  *
  * @param remedy What to do if the confirmation is missing.
+ * @throws CommandError if the plan is outdated.
  */
 export async function carryOut(
   context: CommandContext,
@@ -112,15 +126,32 @@ export async function carryOut(
 ): Promise<ReadonlyMap<string, PreparedFile>> {
   await confirmChanges(context, plan.risks, remedy);
   const { isEnabled } = await repeatable("read the status of auth", () => client.auth.status());
-  const files = await repeatable("check the credentials", () => prepareFiles(context, client, plan));
+  const hasWork = plan.deletions.length > 0 || !plan.changes.every(isUpToDate);
+  const files = hasWork ? await makeChanges(context, client, plan) : new Map();
+  if (!isEnabled) context.warn("Auth is disabled, so the permissions have no effect yet.");
+  return files;
+}
+
+async function makeChanges(context: CommandContext, client: Client, plan: Plan): Promise<Map<string, PreparedFile>> {
+  const checkFiles = () => repeatable("check the credentials", () => prepareFiles(context, client, plan));
+  // After a mistake, not even the lock has been written.
+  await checkFiles();
+  await using lock = await repeatable("lock the applications", () => lockNamespace(context, client));
+  if (!(await repeatable("read the applications", () => isCurrent(context, client, plan)))) {
+    throw new CommandError(
+      "failed to change access: another command has changed these applications meanwhile, so nothing was changed; " +
+        "run the same command again",
+      exitStatus.conflict,
+    );
+  }
+  const files = await checkFiles();
   for (const change of plan.changes) {
     const { user } = change.wanted;
     const action = `${change.grantsRole ? "create" : "update"} ${user}`;
-    await resumable(action, () => updateApplication(context, client, change, files.get(user)));
+    await resumable(action, lock, () => updateApplication(context, client, change, files.get(user)));
   }
   // The successor of an application exists before that is deleted.
   for (const deletion of plan.deletions)
-    await resumable(`delete ${deletion.user}`, () => deleteApplication(client, deletion));
-  if (!isEnabled) context.warn("Auth is disabled, so the permissions have no effect yet.");
+    await resumable(`delete ${deletion.user}`, lock, () => deleteApplication(client, deletion));
   return files;
 }

@@ -173,6 +173,10 @@ async function preparePassword(
   const prepared = (contents: ContextFile, newPassword?: string): PreparedFile => {
     if (request.path !== undefined) checkWritable(request.path);
     const stage = async () => {
+      if (own?.cert !== undefined && contents.tls?.cert === undefined)
+        context.warn(
+          `The file of ${user} has no client certificate. Add one with \`quorate context set FILE --cert --key\`.`,
+        );
       await writePendingFile(request, textOf(contents)).catch((error: Error) => {
         // Stdout is the choice for a container that cannot write a file.
         if (request.path !== undefined) throw error;
@@ -200,10 +204,6 @@ async function preparePassword(
   }
   const password = generatePassword();
   if (old !== undefined) return prepared({ ...updated(old), password }, password);
-  if (own?.cert !== undefined)
-    context.warn(
-      `The file of ${user} has no client certificate. Add one with \`quorate context set FILE --cert --key\`.`,
-    );
   const ca = [own?.ca ?? []]
     .flat()
     .map((pem) => Buffer.from(pem))

@@ -1,7 +1,7 @@
 // Shows a plan, as JSON or as text.
 import type { RolePermission } from "../../../sdk/index.ts";
 import { lines } from "../printers/report.ts";
-import { areEqual, describeKeys } from "./permissions.ts";
+import { describeKeys, haveSameRange } from "./permissions.ts";
 import { type Change, isUpToDate, type Plan } from "./plan.ts";
 
 interface Entry {
@@ -32,8 +32,8 @@ export const showPermission = (permission: RolePermission): ShownPermission => (
 
 function entryOf(change: Change): Entry {
   const { wanted, before, granted } = change;
-  // This includes a permission that a grant replaces.
-  const revoked = before.filter((old) => !wanted.permissions.some((permission) => areEqual(permission, old)));
+  const isReplaced = (old: RolePermission): boolean => granted.some((permission) => haveSameRange(permission, old));
+  const revoked = before.filter((old) => change.revoked.includes(old) || isReplaced(old));
   return {
     user: wanted.user,
     action: change.grantsRole ? "create" : isUpToDate(change) ? "none" : "update",

@@ -8,7 +8,7 @@ import {
   type Application,
   areEqual,
   describeKeys,
-  haveSameRange,
+  includes,
   listApplications,
   needsOf,
   needsOfName,
@@ -40,9 +40,6 @@ function rangeOf({ namespace }: Scope, user: string, permission: RolePermission)
     `failed to export ${user}: its permission on ${describeKeys(permission)} is not UTF-8; grant it through another role`,
   );
 }
-
-const includes = (permissions: readonly RolePermission[], need: RolePermission): boolean =>
-  permissions.some((held) => haveSameRange(held, need) && (held.type === need.type || held.type === "readwrite"));
 
 /** Returns the declaration of what the role grants, with as much of `stored` as still holds. */
 function describeRole(scope: Scope, name: string, role: Application, stored: Declaration): Declaration {

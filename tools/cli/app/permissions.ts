@@ -73,6 +73,10 @@ export const haveSameRange = (a: RolePermission, b: RolePermission): boolean =>
 
 export const areEqual = (a: RolePermission, b: RolePermission): boolean => a.type === b.type && haveSameRange(a, b);
 
+/** Whether one of `permissions` has the range of `need`, and at least its access. */
+export const includes = (permissions: readonly RolePermission[], need: RolePermission): boolean =>
+  permissions.some((held) => haveSameRange(held, need) && (held.type === need.type || held.type === "readwrite"));
+
 /** A role has one permission per range, so different kinds of access to a range add up to read-write access. */
 export function onePerRange(permissions: readonly RolePermission[]): RolePermission[] {
   const byRange = new Map<string, RolePermission>();
@@ -83,9 +87,10 @@ export function onePerRange(permissions: readonly RolePermission[]): RolePermiss
   return [...byRange.values()];
 }
 
-/** Returns a key, a prefix with `*` appended, or an interval. */
+/** Returns a key, a prefix with `*` appended, or an interval. `*` alone stands for all keys. */
 export function describeKeys({ key, keyBytes, rangeEndBytes }: RolePermission): string {
   if (rangeEndBytes.length === 0) return key;
+  if (rangeEndBytes.length === 1 && rangeEndBytes[0] === 0) return key === "\0" ? "*" : `[${key}, <open ended>`;
   if (Buffer.compare(prefixEnd(keyBytes), rangeEndBytes) === 0) return `${key}*`;
   return `[${key}, ${Buffer.from(rangeEndBytes)})`;
 }

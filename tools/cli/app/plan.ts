@@ -10,7 +10,7 @@ import { hasPendingFile } from "./pending-file.ts";
 import {
   type Application,
   areEqual,
-  haveSameRange,
+  includes,
   listApplications,
   needsOf,
   onePerRange,
@@ -41,6 +41,7 @@ export interface Change {
   readonly grantsRole: boolean;
   readonly before: readonly RolePermission[];
   readonly granted: readonly RolePermission[];
+  /** Includes the permissions that a grant narrows. */
   readonly revoked: readonly RolePermission[];
   readonly storesDeclaration: boolean;
   readonly file: FileRequest | undefined;
@@ -60,6 +61,7 @@ export interface Plan {
   readonly undeclared: readonly string[];
   /** The effects that need confirmation. */
   readonly risks: readonly string[];
+  readonly prunes: boolean;
 }
 
 /** The namespace is part of the user's name, so that each environment has its own user. */
@@ -114,6 +116,13 @@ async function changeOf(
   const wasInterrupted = held?.length === 0 && role !== undefined;
   if (held !== undefined && !hasRole && !wasInterrupted)
     throw new CommandError(`failed to create ${user}: a user of that name exists, and is not an application`);
+  // `eu/api` in `production/` and `api` in `production/eu/` have the same user.
+  if (role !== undefined && stored !== undefined && stored.namespace !== wanted.declaration.namespace) {
+    throw new CommandError(
+      `failed to create ${user}: that is the user of an application in the namespace ${JSON.stringify(stored.namespace)}; ` +
+        "set that --namespace, or choose another name",
+    );
+  }
   const before = role?.permissions ?? [];
   // A certificate that nobody uses would be reported before it expires, and a new password would lock the application out.
   const isRequired =
@@ -126,7 +135,7 @@ async function changeOf(
     grantsRole: !hasRole,
     before,
     granted: permissions.filter((permission) => !before.some((old) => areEqual(permission, old))),
-    revoked: before.filter((old) => !permissions.some((permission) => haveSameRange(permission, old))),
+    revoked: before.filter((old) => !includes(permissions, old)),
     storesDeclaration: !isDeepStrictEqual(stored, wanted.declaration),
     file: isRequired || hasPendingFile(file) ? file : undefined,
   };
@@ -174,5 +183,12 @@ export async function makePlan(
     .map(({ user }) => user)
     .filter((user) => user.startsWith(scope.namespace))
     .filter((user) => (stored.get(user) ?? scope).namespace === scope.namespace);
-  return { changes, deletions, undeclared, risks };
+  return { changes, deletions, undeclared, risks, prunes };
+}
+
+/** Whether the plan would have the same effects if it were made again. */
+export async function isCurrent(context: CommandContext, client: Client, plan: Plan): Promise<boolean> {
+  const declared = plan.changes.map(({ wanted }) => wanted);
+  const effectsOf = ({ changes, deletions, risks }: Plan) => ({ changes, deletions, risks });
+  return isDeepStrictEqual(effectsOf(await makePlan(context, client, declared, plan.prunes)), effectsOf(plan));
 }

@@ -19,6 +19,7 @@ import {
 import { documentOf, formatDeclarations, parseDeclarations } from "../app/declaration-file.ts";
 import { differenceOf, differenceText, showPermission } from "../app/difference.ts";
 import { exportDeclarations } from "../app/export.ts";
+import { lockNamespace } from "../app/namespace-lock.ts";
 import { fileNameOf } from "../app/pending-file.ts";
 import {
   describeKeys,
@@ -208,7 +209,7 @@ const reissue: Command = {
     const { flags } = context;
     const { name, user } = identityOf(context, "reissue");
     const path = outputPathOf(context, user);
-    const client = await context.client();
+    const client = await connectOutsideNamespace(context);
     const action = "reissue the file of";
     const permissions = await requireRole(client, user, action);
     if ((await client.auth.users.get(user).catch(ignoreCodes("NOT_FOUND"))) === undefined)
@@ -223,10 +224,12 @@ const reissue: Command = {
       );
     }
     const request = { user, path, hasUser: true, hasRole: true, isRequired: true, isReissue: true } as const;
-    const file = await prepareFile(context, client, request);
-    if (file.newPassword !== undefined)
+    if ((await prepareFile(context, client, request)).newPassword !== undefined)
       await confirmChanges(context, [`${user} gets a new password, so its earlier files stop working`], "add --yes");
-    await resumable(`${action} ${user}`, async () => {
+    await using lock = await repeatable("lock the applications", () => lockNamespace(context, client));
+    // Another command may have replaced the file before this one had the lock.
+    const file = await prepareFile(context, client, request);
+    await resumable(`${action} ${user}`, lock, async () => {
       const deliver = await file.stage();
       if (file.newPassword !== undefined) await client.auth.users.changePassword(user, file.newPassword);
       await deliver();

@@ -3,6 +3,11 @@ import assert from "node:assert/strict";
 import { copyFileSync, existsSync, readdirSync, readFileSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
+import { AlarmRequest_AlarmAction, AlarmType } from "../../../../proto/gen/etcdserverpb/rpc.ts";
+import { Mutex } from "../../../../recipes/index.ts";
+import { rpcMethods } from "../../../../sdk/internal.ts";
+import { lockNameOf } from "../../../../tools/cli/app/namespace-lock.ts";
+import { waitFor } from "../../../support/wait.ts";
 import { type AppCluster, appClusters, connectWith } from "./app-cluster.ts";
 
 const shop = `applications:
@@ -164,4 +169,84 @@ testEach("a pending file does not bring back revoked credentials", async () => {
   assert.notEqual(readFileSync(fileOf("p-api"), "utf8"), leaked);
   await using deployed = await connectWith(fileOf("p-deployed"));
   await deployed.kv.put("services/api/a", "");
+});
+
+testEach("commands that run at once leave files that work", async () => {
+  const file = "applications: { api: { keys: [a, b, c] }, worker: { keys: [d] } }";
+  const assertWorks = async (name: string): Promise<void> => {
+    await using client = await connectWith(fileOf(`t-${name}`));
+    await client.kv.put(`services/${name}/a`, "");
+  };
+  await Promise.all([apply("t/", file), apply("t/", file), apply("t/", file)]);
+  for (const name of ["api", "worker"]) await assert.doesNotReject(assertWorks(name));
+  await assertUnchanged(0, /No changes/, "t/", file);
+  const reissue = () => cluster.must(`app reissue api --namespace=t/ --output=${fileOf("t-api")} --yes`);
+  await Promise.all([reissue(), reissue(), reissue()]);
+  await assert.doesNotReject(assertWorks("api"));
+});
+
+/** Holds the lock of a namespace, starts an apply, and runs `meanwhile` while that waits. */
+async function applyAfter(meanwhile: () => Promise<unknown>, namespace: string, file: string) {
+  const mutex = new Mutex(cluster.root, lockNameOf(namespace));
+  await using lock = await mutex.acquire();
+  let hasEnded = false;
+  const waiting = apply(namespace, file).finally(() => (hasEnded = true));
+  await waitFor("the command waits or ends", async () => hasEnded || (await mutex.inspect()).waiters.length > 0);
+  await meanwhile();
+  assert.equal(hasEnded, false, "the command waits for the lock");
+  await lock.release();
+  const result = await waiting;
+  assert.equal((await mutex.inspect()).holder, undefined);
+  return result;
+}
+
+testEach("a command waits for the lock of its own namespace", async () => {
+  const file = "applications: { api: {} }";
+  const { status, stderr } = await applyAfter(() => mustApply("l/nested/", file), "l/", file);
+  assert.match(stderr, /Waiting for another command/);
+  assert.deepEqual([status, existsSync(fileOf("l-api"))], [0, true]);
+});
+
+testEach("a difference that is outdated is not applied", async () => {
+  await mustApply("d/", "applications: { api: {} }");
+  const grant = () => cluster.root.auth.roles.grantPermission("app:d/api", "readwrite", "d/other");
+  const { status, stderr } = await applyAfter(grant, "d/", "applications: { api: { keys: [a] } }");
+  assert.match(stderr, /another command has changed these applications/);
+  assert.deepEqual([status, await exported("d/")], [7, { api: { ranges: [{ access: "readwrite", key: "other" }] } }]);
+});
+
+testEach("an application of another namespace is not taken over", async () => {
+  await mustApply("o/eu/", "applications: { api: {} }");
+  await assertUnchanged(1, /application in the namespace "o\/eu\/"/, "o/", "applications: { eu/api: {} }", "--yes");
+});
+
+testEach("ranges that start at the same key are narrowed one by one", async () => {
+  const forms = ["key: a", "prefix: a", "from: a, to: c"];
+  const declare = (writable: number): string => {
+    const ranges = forms.map((keys, index) => `{ access: ${index < writable ? "readwrite" : "read"}, ${keys} }`);
+    return `applications: { api: { ranges: [${ranges.join()}] } }`;
+  };
+  for (let writable = forms.length; writable >= 0; writable--) {
+    await mustApply("s/", declare(writable), "--yes");
+    const { permissions } = await cluster.root.auth.roles.get("app:s/api");
+    const types = permissions.filter(({ key }) => key === "s/a").map(({ type }) => type);
+    assert.deepEqual(types.sort(), forms.map((_, index) => (index < writable ? "readwrite" : "read")).sort());
+  }
+});
+
+testEach("the difference shows a range without an end in words", async () => {
+  const ranges = '{ access: read, prefix: "", absolute: true }, { access: read, from: z, absolute: true }';
+  const file = `applications: { api: { ranges: [${ranges}] } }`;
+  await assertUnchanged(10, /\+ read \*\n {2}\+ read \[z, <open ended>\n/, "e/", file, "--dry-run");
+});
+
+testEach("permissions can be changed while the store is full", async () => {
+  await mustApply("f/", "applications: { api: { keys: [a] } }");
+  const { memberId } = (await cluster.root.auth.status()).header;
+  const alarm = { action: AlarmRequest_AlarmAction.ACTIVATE, alarm: AlarmType.NOSPACE, memberID: BigInt(memberId) };
+  await cluster.root.raw.call(rpcMethods.maintenance.alarm, alarm);
+  const { status, stderr } = await apply("f/", "applications: { api: {} }", "--yes");
+  await cluster.must("alarm disarm");
+  assert.match(stderr, /failed to lock the applications.*failed to store the declaration/s);
+  assert.deepEqual([status, await exported("f/")], [0, { api: {} }]);
 });

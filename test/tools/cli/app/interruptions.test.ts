@@ -50,6 +50,8 @@ function intercept(object: object, method: string, nameOf: (first: unknown) => s
   methods[method] = function (...args) {
     const name = nameOf(args[0]);
     const operation = (): Promise<unknown> => original.apply(this, args);
+    // Only the lock uses these. Its release stands for the expiry that follows a kill.
+    if (/(Lease\w+|Txn)$/.test(name)) return running.exit(operation);
     return running.getStore()?.run(name, /(List|Get|Status|Range)$/.test(name), operation) ?? operation();
   };
 }
