@@ -44,3 +44,12 @@ test("a connection that fails in time is reported as it is", async () => {
   const connection = { endpoints: unreachable, connectTimeout: "50ms" } as const;
   await assert.rejects(async () => fastify().register(fastifyQuorate, { connection }), { code: "UNAVAILABLE" });
 });
+
+test("a configuration that rejects with something other than an error is reported as it is", async () => {
+  await using server = await startTestServer();
+  const options = { connection: { endpoints: server.endpoint }, config: () => Promise.reject("no settings") };
+  await assert.rejects(
+    async () => fastify().register(fastifyQuorate, options).ready(),
+    (reason) => reason === "no settings",
+  );
+});
