@@ -47,6 +47,7 @@ export class NameScan {
         return;
       }
       const page = await this.#client.kv.keys(range, { limit: pageSize, signal: this.#signal });
+      const knownJobs = this.jobNames.size;
       for (const { key } of page) {
         if (key.includes(configReportInfix)) this.configReports.push(key);
         const name = parseQueueKey(key);
@@ -56,7 +57,10 @@ export class NameScan {
         if (found?.kind === "job") this.jobNames.add(found.name);
       }
       if (page.length < pageSize) return;
-      range = restOf(prefix, this.#after(keyIdentity(page[0]!.keyBytes), keyIdentity(page.at(-1)!.keyBytes)));
+      const [first, last] = [keyIdentity(page[0]!.keyBytes), keyIdentity(page.at(-1)!.keyBytes)];
+      // Many jobs under one prefix are not bulk data.
+      const hasJobs = this.jobNames.size > knownJobs && !backlogForm.test(last);
+      range = restOf(prefix, hasJobs ? `${last}\0` : this.#after(first, last));
     }
   }
 

@@ -1,14 +1,23 @@
 // Inspects and steers a schedule or singleton from any process.
 
-import { hostname } from "node:os";
-import { type CallOptions, type Client, compare, InvalidArgumentError, op, QuorateError } from "../../sdk/index.ts";
+import {
+  type CallOptions,
+  type Client,
+  compare,
+  InvalidArgumentError,
+  type Op,
+  op,
+  QuorateError,
+  type Txn,
+} from "../../sdk/index.ts";
 import { checkCallOptions, checkType } from "../../sdk/internal/options.ts";
 import { formatLeaseId } from "../../sdk/internal.ts";
+import { isUnconfirmed } from "../errors.ts";
 import { checkClient } from "../internal/check-client.ts";
-import { readFromCluster, retryRead, waitForCluster } from "../internal/waiting.ts";
-import { checkedName, jobPrefix, queuePrefix } from "../ownership/contenders.ts";
+import { readFromCluster, retry, retryRead, type WaitDeadline, waitForCluster } from "../internal/waiting.ts";
+import { checkedName, queuePrefix } from "../ownership/contenders.ts";
 import { type JobInfo, type JobInstance, readJob, type StoredJob } from "./job-info.ts";
-import { type JobOrder, pauseKey, requestKey } from "./job-records.ts";
+import { encodeOrder, type JobOrder, jobKeys, pauseKey, processName, requestKey } from "./job-records.ts";
 
 /** Options of {@link pauseJob} and {@link runJob}. Everyone who may read the job's keys sees both texts. */
 export interface JobOrderOptions extends CallOptions {
@@ -17,6 +26,8 @@ export interface JobOrderOptions extends CallOptions {
   /** Why, in at most 200 characters. */
   readonly reason?: string | undefined;
 }
+
+type Write = Txn<readonly Op<unknown>[], readonly Op<unknown>[]>;
 
 const maxTextLength = 200;
 
@@ -41,27 +52,27 @@ export async function inspectJob(
 
 /**
  * Pauses a job until {@link resumeJob}, also across deploys. A schedule finishes a run in progress, and starts no slot
- * once this resolves. Those slots are skipped, unless it has `missed: "all"`. A singleton's signal aborts.
+ * once this resolves. Its leader skips those slots, unless it has `missed: "all"`. A singleton's signal aborts.
  *
  * @returns `false` if the job was paused already. That pause is kept.
  * @throws {QuorateError} `NOT_FOUND` if there is no such job. `FAILED_PRECONDITION` if an instance has an SDK that would
  *   ignore the order.
  */
 export async function pauseJob(client: Client, name: string, options: JobOrderOptions = {}): Promise<boolean> {
-  const { value, call } = toOrder(client, options);
-  return steer(client, name, "pause", call, (_, signal) => putOnce(client, pauseKey(name), value, signal));
+  const { order, call } = toOrder(client, options);
+  return steer(client, name, "pause", call, ({ kind }) => putOnce(client, pauseKey(name), encodeOrder(order, kind)));
 }
 
 /**
- * Ends a pause.
+ * Ends a pause. Slots of the pause that no leader has skipped, because there was none or it was busy, count as missed.
  *
  * @returns `false` if the job was not paused.
  * @throws Like {@link pauseJob}.
  */
 export async function resumeJob(client: Client, name: string, options: CallOptions = {}): Promise<boolean> {
-  return steer(client, name, "resume", options, async (_, signal) => {
+  return steer(client, name, "resume", options, () => {
     const key = pauseKey(name);
-    return (await client.txn().if(compare(key).exists()).then(op.delete(key)).commit({ signal })).succeeded;
+    return client.txn().if(compare(key).exists()).then(op.delete(key));
   });
 }
 
@@ -74,12 +85,12 @@ export async function resumeJob(client: Client, name: string, options: CallOptio
  * @throws {IndeterminateError} The response was lost. Inspect the job before you ask again.
  */
 export async function runJob(client: Client, name: string, options: JobOrderOptions = {}): Promise<boolean> {
-  const { value, call } = toOrder(client, options);
-  return steer(client, name, "run", call, ({ info }, signal) => {
-    if (info.kind === "singleton") throw refusal("run", name, "it is a singleton, which runs unless it is paused");
+  const { order, call } = toOrder(client, options);
+  return steer(client, name, "run", call, ({ kind, instances }) => {
+    if (kind === "singleton") throw refusal("run", name, "it is a singleton, which runs unless it is paused");
     // The request would wait for the next deploy, when nobody expects it.
-    if (info.instances.length === 0) throw refusal("run", name, "no instance is running; start one first");
-    return putOnce(client, requestKey(name), value, signal);
+    if (instances.length === 0) throw refusal("run", name, "no instance is running; start one first");
+    return putOnce(client, requestKey(name), encodeOrder(order, kind));
   });
 }
 
@@ -100,32 +111,27 @@ export async function deleteJob(client: Client, name: string, options: CallOptio
       const [instance] = info.instances;
       if (instance !== undefined) throw refusal("delete", name, `${describe(instance)} still runs it; stop that first`);
       const conditions = [compare({ prefix: queuePrefix(name) }).createRevision("<", revision + 1n)];
-      const deletions = [op.delete({ prefix: jobPrefix(name) })];
+      const deletions = jobKeys(name).map((key) => op.delete(key));
       if (recordRevision !== undefined) {
         conditions.push(compare(name).modRevision("==", recordRevision));
         deletions.push(op.delete(name));
       }
-      if (
-        (
-          await client
-            .txn()
-            .if(...conditions)
-            .then(...deletions)
-            .commit({ signal: deadline.signal })
-        ).succeeded
-      )
-        return;
+      const txn = client
+        .txn()
+        .if(...conditions)
+        .then(...deletions);
+      if (await commitOnce(txn, deadline)) return;
     }
   });
 }
 
-/** The write is sent once, because a repeated one could undo what has happened since. */
+/** Checks that every instance obeys, and returns whether the condition of the write held. */
 function steer(
   client: Client,
   name: string,
   verb: string,
   options: CallOptions,
-  write: (job: StoredJob, signal: AbortSignal) => Promise<boolean>,
+  toWrite: (job: JobInfo) => Write,
 ): Promise<boolean> {
   checkClient(client);
   checkedName(name);
@@ -134,8 +140,17 @@ function steer(
     const older = job.info.instances.find(({ isControllable }) => !isControllable);
     if (older !== undefined)
       throw refusal(verb, name, `${describe(older)} would ignore it; upgrade its quorate-client`);
-    return write(job, deadline.signal);
+    return commitOnce(toWrite(job.info), deadline);
   });
+}
+
+/** A write that may have been applied is not repeated, because it could undo what has happened since. */
+async function commitOnce(write: Write, deadline: WaitDeadline): Promise<boolean> {
+  const onFailure = (error: unknown): void => {
+    if (isUnconfirmed(error) && !deadline.isOver) throw error;
+  };
+  const commit = (signal: AbortSignal) => write.commit({ signal });
+  return (await retry(deadline, commit, { onFailure, limit: deadline.signal })).succeeded;
 }
 
 async function mustRead(client: Client, name: string, verb: string, signal: AbortSignal): Promise<StoredJob> {
@@ -145,13 +160,13 @@ async function mustRead(client: Client, name: string, verb: string, signal: Abor
   throw new QuorateError("NOT_FOUND", `failed to ${verb} job ${name}: ${cause}`);
 }
 
-const putOnce = async (client: Client, key: string, value: string, signal: AbortSignal): Promise<boolean> =>
-  (await client.txn().if(compare(key).missing()).then(op.put(key, value)).commit({ signal })).succeeded;
+const putOnce = (client: Client, key: string, value: string): Write =>
+  client.txn().if(compare(key).missing()).then(op.put(key, value));
 
-function toOrder(client: Client, options: JobOrderOptions): { readonly value: string; readonly call: CallOptions } {
+function toOrder(client: Client, options: JobOrderOptions): { readonly order: JobOrder; readonly call: CallOptions } {
   checkClient(client);
   const call = checkCallOptions(options, ["by", "reason"]);
-  const { by = `${hostname()} ${process.pid}`, reason } = options;
+  const { by = processName(), reason } = options;
   for (const [option, text] of Object.entries({ by, reason: reason ?? "" })) {
     checkType(text, "string", option);
     if (text.length > maxTextLength)
@@ -159,7 +174,7 @@ function toOrder(client: Client, options: JobOrderOptions): { readonly value: st
         `invalid ${option}: expected at most ${maxTextLength} characters, got ${text.length}`,
       );
   }
-  return { value: JSON.stringify({ by, at: new Date(client.clock.wallMs()), reason } satisfies JobOrder), call };
+  return { order: { by, at: new Date(client.clock.wallMs()), reason }, call };
 }
 
 const refusal = (verb: string, name: string, cause: string): QuorateError =>

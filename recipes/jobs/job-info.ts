@@ -1,31 +1,24 @@
 // Reads the state of one schedule or singleton from its keys.
 
-import type { Client } from "../../sdk/index.ts";
+import { type Client, op } from "../../sdk/index.ts";
 import { parseFields } from "../../sdk/internal/json-fields.ts";
-import { ignoreDenial } from "../../sdk/internal.ts";
 import { overdueAfterMs } from "../internal/run-monitor.ts";
-import {
-  type Contender,
-  jobOf,
-  jobPrefix,
-  type LockContender,
-  lenientText,
-  toLockContender,
-} from "../ownership/contenders.ts";
+import { type Contender, jobOf, type LockContender, lenientText, toLockContender } from "../ownership/contenders.ts";
 import { readLockState } from "../ownership/lock-state.ts";
 import {
   consecutiveFailures,
   controlsVersion,
   decodeHistory,
+  decodeKind,
   decodeOrder,
-  historyKey,
   type JobOrder,
   type JobResult,
-  pauseKey,
+  jobKeys,
+  maxResults,
   type RunStart,
-  requestKey,
 } from "./job-records.ts";
 import { decodeCandidate, decodeRecord, nextSlotOf, type ScheduleRecord, splitPattern } from "./schedule-record.ts";
+import { readSchedule } from "./schedule-store.ts";
 
 /** A process that runs a job, or stands by for it. */
 export interface JobInstance extends LockContender {
@@ -44,7 +37,7 @@ export interface JobInfo {
   readonly nextRunAt: Date | undefined;
   /** The instance that runs the job; `undefined` if there is none. */
   readonly leader: JobInstance | undefined;
-  /** All instances, the leader first. */
+  /** All instances, the leader first. One that waits for its `restartDelay` is missing. */
   readonly instances: readonly JobInstance[];
   /** The run of a schedule that is in progress. */
   readonly running: Pick<JobResult, "startedAt" | "by" | "requestedBy"> | undefined;
@@ -53,7 +46,7 @@ export interface JobInfo {
   readonly request: JobOrder | undefined;
   /** The last ten results, newest first. */
   readonly results: readonly JobResult[];
-  /** How many of those have failed since the last success. */
+  /** How many of those have failed since the last success. For a singleton, ten minutes without a failure are one. */
   readonly failures: number;
 }
 
@@ -64,36 +57,31 @@ export interface StoredJob {
   readonly revision: bigint;
   /** The mod revision of `<name>`, if that is the record of a schedule. */
   readonly recordRevision: bigint | undefined;
-  /** Whether the last slot that ended exceeded `runTimeout`. */
+  /** Whether the last run that ended exceeded `runTimeout`. */
   readonly hasTimedOut: boolean;
   /** How long a run may take before that is worth a warning. */
   readonly overdueAfterMs: number;
 }
 
-/** Returns `undefined` unless a candidate or a history says that the name is a job. */
+/** Returns `undefined` unless a candidate, a history or a pause says that the name is a job. */
 export async function readJob(client: Client, name: string, signal: AbortSignal): Promise<StoredJob | undefined> {
-  const read = { codec: lenientText, signal };
-  const { holders, waiters, revision } = await readLockState(client, name, {
-    signal,
-    timeout: Number.POSITIVE_INFINITY,
-  });
-  const { items } = await client.kv.list({ prefix: jobPrefix(name) }, { ...read, limit: 100 });
-  const valueAt = (key: string): string | undefined => items.find((item) => item.key === key)?.value;
-  const history = decodeHistory(valueAt(historyKey(name)));
+  const call = { signal, timeout: Number.POSITIVE_INFINITY };
+  const { holders, waiters, revision } = await readLockState(client, name, call);
+  const read = client.txn().then(...jobKeys(name).map((key) => op.get(key, { codec: lenientText })));
+  const [historyText, pauseText, requestText] = (await read.commit({ signal })).responses.map((kv) => kv?.value);
   const candidates = [...holders, ...waiters].filter(({ kind }) => kind === "mutex");
-  const kind = candidates.map(({ value }) => jobOf(value)).find((job) => job !== undefined) ?? history?.kind;
+  const kinds = [...candidates.map(({ value }) => jobOf(value)), decodeKind(historyText), decodeKind(pauseText)];
+  const kind = kinds.find((each) => each !== undefined);
   if (kind === undefined) return undefined;
-  // A role on the prefix does not cover the name.
-  const stored = kind === "schedule" ? await client.kv.get(name, read).catch(ignoreDenial) : undefined;
-  const record = decodeRecord(stored?.value);
+  // The history is read again, so that it is of the same revision as the record.
+  const schedule = kind === "schedule" ? await readSchedule(client, name, call) : undefined;
+  const history = schedule === undefined ? decodeHistory(historyText) : schedule.history;
+  const record = schedule?.record ?? decodeRecord(undefined);
   const leading = holders.find((holder) => holder.kind === "mutex");
   const instances = candidates.map(toInstance);
   const leader = leading && instances[0];
-  const [pause, request] = [pauseKey, requestKey].map((keyOf) => {
-    const value = valueAt(keyOf(name));
-    return value === undefined ? undefined : decodeOrder(value);
-  });
-  const results = history?.results ?? [];
+  const pause = pauseText === undefined ? undefined : decodeOrder(pauseText);
+  const results = withLastSlot(history?.results ?? [], record);
   const info: JobInfo = {
     name,
     kind,
@@ -103,17 +91,28 @@ export async function readJob(client: Client, name: string, signal: AbortSignal)
     instances,
     running: [history?.requested, slotRunOf(record)].find((run) => isRunOf(leader, run)),
     pause,
-    request,
+    request: requestText === undefined ? undefined : decodeOrder(requestText),
     results,
-    failures: consecutiveFailures(results),
+    failures: consecutiveFailures(kind, results, client.clock.wallMs()),
   };
+  const isRecord = record.pattern !== undefined && record.since !== undefined;
   return {
     info,
     revision,
-    recordRevision: record.pattern === undefined ? undefined : stored?.modRevision,
+    recordRevision: isRecord ? schedule?.revision : undefined,
     hasTimedOut: record.timedOut === true,
     overdueAfterMs: overdueAfterMs(leading && decodeCandidate(leading.value)?.runTimeoutMs),
   };
+}
+
+/** A leader whose SDK keeps no history leaves its last result only in the record. */
+function withLastSlot(results: readonly JobResult[], { run }: ScheduleRecord): readonly JobResult[] {
+  if (run?.finishedAt === undefined || run.state === "running") return results;
+  const { state, startedAt, finishedAt, by } = run;
+  if (results.some((result) => result.startedAt >= startedAt)) return results;
+  const durationMs = finishedAt.getTime() - startedAt.getTime();
+  const result = { state, startedAt, durationMs, by, requestedBy: undefined, error: undefined };
+  return [result, ...results].slice(0, maxResults);
 }
 
 const toInstance = (candidate: Contender): JobInstance => ({

@@ -1,9 +1,10 @@
 // The keys through which a schedule or singleton is seen and steered. They are apart from a schedule's own record, which
 // a leader rewrites whole, so an SDK that does not know them leaves them alone.
 //   <name>//job/history          the last results, and a requested run in progress; only the leader writes it
-//   <name>//job/control/pause    who paused the job
+//   <name>//job/control/pause    who paused the job, and its kind
 //   <name>//job/control/request  who asked for a run; the write that starts the run deletes it
 
+import { hostname } from "node:os";
 import { fieldsOf, parseFields } from "../../sdk/internal/json-fields.ts";
 import { jobRunChannel } from "../diagnostics.ts";
 import { jobPrefix } from "../ownership/contenders.ts";
@@ -13,6 +14,12 @@ export const historyKey = (name: string): string => `${jobPrefix(name)}history`;
 export const controlPrefix = (name: string): string => `${jobPrefix(name)}control/`;
 export const pauseKey = (name: string): string => `${controlPrefix(name)}pause`;
 export const requestKey = (name: string): string => `${controlPrefix(name)}request`;
+
+/** Other keys under the prefix are not the job's. */
+export const jobKeys = (name: string): readonly string[] => [historyKey(name), pauseKey(name), requestKey(name)];
+
+/** This process, as in {@link JobResult.by}. */
+export const processName = (): string => `${hostname()} ${process.pid}`;
 
 /** The field `controls` of a candidate that obeys the control keys. */
 export const controlsVersion = 1;
@@ -53,7 +60,7 @@ export interface JobHistory {
   readonly requested: RunStart | undefined;
 }
 
-const maxResults = 10;
+export const maxResults = 10;
 
 export const emptyHistory = (kind: JobKind): JobHistory => ({ kind, results: [], requested: undefined });
 
@@ -63,17 +70,29 @@ export const withResult = ({ kind, results }: JobHistory, result: JobResult): Jo
   requested: undefined,
 });
 
+/** A singleton records no success while it runs, so this long without a failure counts as one. */
+const singletonRecoveryMs = 10 * 60_000;
+
+const endMsOf = ({ startedAt, durationMs = 0 }: JobResult): number => startedAt.getTime() + durationMs;
+
 /** Counts the failures since the last success. A shutdown says nothing about the job, so interrupted runs do not count. */
-export function consecutiveFailures(results: readonly JobResult[]): number {
-  const ended = results.filter(({ state }) => state !== "interrupted");
-  const success = ended.findIndex(({ state }) => state === "done");
-  return success === -1 ? ended.length : success;
+export function consecutiveFailures(kind: JobKind, results: readonly JobResult[], nowMs: number): number {
+  let count = 0;
+  let laterMs = nowMs;
+  for (const result of results) {
+    if (result.state === "done") break;
+    if (kind === "singleton" && laterMs - endMsOf(result) > singletonRecoveryMs) break;
+    if (result.state === "failed") count += 1;
+    laterMs = endMsOf(result);
+  }
+  return count;
 }
 
 /** Publishes the newest result of `history`. */
 export function publishResult(name: string, { kind, results }: JobHistory): void {
-  const { state, durationMs } = results[0]!;
-  jobRunChannel.publish({ kind, name, state, durationMs, failures: consecutiveFailures(results) });
+  const newest = results[0]!;
+  const failures = consecutiveFailures(kind, results, endMsOf(newest));
+  jobRunChannel.publish({ kind, name, state: newest.state, durationMs: newest.durationMs, failures });
 }
 
 /** Keeps a name or a code only if it has the form of an identifier, because a library may put any text there. */
@@ -106,13 +125,23 @@ function toResult(value: unknown): JobResult | undefined {
   };
 }
 
+/** Returns the kind of job that a history or an order names. */
+export function decodeKind(text = ""): JobKind | undefined {
+  const { kind } = parseFields(text);
+  return kind === "schedule" || kind === "singleton" ? kind : undefined;
+}
+
 /** Returns `undefined` for a value that is no history. */
 export function decodeHistory(text = ""): JobHistory | undefined {
-  const { kind, results, requested } = parseFields(text);
-  if ((kind !== "schedule" && kind !== "singleton") || !Array.isArray(results)) return undefined;
+  const kind = decodeKind(text);
+  const { results, requested } = parseFields(text);
+  if (kind === undefined || !Array.isArray(results)) return undefined;
   const known = results.slice(0, maxResults).flatMap((result) => toResult(result) ?? []);
   return { kind, results: known, requested: toStart(requested) };
 }
+
+/** The kind identifies a paused singleton that has neither an instance nor a history. */
+export const encodeOrder = (order: JobOrder, kind: JobKind): string => JSON.stringify({ ...order, kind });
 
 /** Any value counts, so that `quorate put` can pause a job too. */
 export function decodeOrder(text: string): JobOrder {

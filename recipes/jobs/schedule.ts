@@ -4,7 +4,6 @@
 //   <name>/<lease>   election candidates; see placement.ts for which of them leads
 //   <name>//job/     results, a pause and a requested run; see job-records.ts
 
-import { hostname } from "node:os";
 import type { Cron } from "croner";
 import {
   type CallOptions,
@@ -37,6 +36,7 @@ import {
   identifyError,
   type JobResult,
   pauseKey,
+  processName,
   publishResult,
   type RunStart,
   withResult,
@@ -64,7 +64,7 @@ export interface ScheduleOptions extends SingletonOptions {
    * - `none`: skip them and wait for the next slot.
    *
    * Slots from before the schedule was first deployed, or before its pattern or time zone changed, are never run.
-   * Skipped slots are reported as a `warning`. The slots of a pause are run afterwards only with `all`.
+   * Skipped slots are reported as a `warning`. A leader skips the slots of a pause, except with `all`.
    */
   readonly missed?: "latest" | "all" | "none";
   /**
@@ -404,16 +404,12 @@ export class Schedule
     if (!(await store.write({ record, condition: compare(pauseKey(this.name)).missing() }))) return false;
     term.retry = undefined;
     this.#slots.onStarted(slot);
-    await this.#execute(slot, start, term, (end, isTimedOut) => ({
-      ...record,
-      run: end,
-      timedOut: isTimedOut || undefined,
-    }));
+    await this.#execute(slot, start, term);
     return true;
   }
 
   /**
-   * The write that records the start consumes the request, so no leader runs it again. The schedule's record does not
+   * The write that records the start consumes the request, so no leader runs it again. The schedule's position does not
    * change, so the run neither replaces a slot nor is repeated like one.
    */
   async #runRequested(request: KeyValue, term: Term): Promise<void> {
@@ -427,21 +423,15 @@ export class Schedule
     controls.onHandled(request);
     // Slots are whole seconds, and this time must differ from each.
     const startMs = start.startedAt.getTime();
-    if (isStarted)
-      await this.#execute(new Date(startMs % 1000 === 0 ? startMs + 1 : startMs), start, term, () => store.record);
+    if (isStarted) await this.#execute(new Date(startMs % 1000 === 0 ? startMs + 1 : startMs), start, term);
   }
 
   #startNow(requestedBy: string | undefined): RunStart {
-    return { startedAt: this.#now(), by: `${hostname()} ${process.pid}`, requestedBy };
+    return { startedAt: this.#now(), by: processName(), requestedBy };
   }
 
   /** Calls the job after its start has been recorded, and records its end. */
-  async #execute(
-    slot: Date,
-    start: RunStart,
-    term: Term,
-    toRecord: (end: ScheduleRun, isTimedOut: boolean) => ScheduleRecord,
-  ): Promise<void> {
+  async #execute(slot: Date, start: RunStart, term: Term): Promise<void> {
     const { context, store } = term;
     const { clock } = this.#client;
     this.#publishNext(this.nextRunAt);
@@ -460,7 +450,9 @@ export class Schedule
       finishedAt: this.#now(),
       by: start.by,
     };
-    await store.write({ record: toRecord(end, timeout !== undefined), history: withResult(store.history, result) });
+    const run = start.requestedBy === undefined ? end : store.record.run;
+    const record = { ...store.record, run, timedOut: timeout !== undefined || undefined };
+    await store.write({ record, history: withResult(store.history, result) });
     // A run that timed out may have left work behind. Only a new leadership, with a new token, fences that work.
     term.mustResign = timeout !== undefined;
     publishResult(this.name, store.history);

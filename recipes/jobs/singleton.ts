@@ -1,7 +1,6 @@
 // A task that runs on one instance at a time. The elected instance runs it, and the next takes over when that instance
 // stops, crashes or is partitioned.
 
-import { hostname } from "node:os";
 import { type CallOptions, type Client, type Duration, op, type QuorateError } from "../../sdk/index.ts";
 import { onAbort } from "../../sdk/internal/abort.ts";
 import { ContextEmitter } from "../../sdk/internal/async-context.ts";
@@ -29,6 +28,7 @@ import {
   historyKey,
   identifyError,
   type JobResult,
+  processName,
   publishResult,
   withResult,
 } from "./job-records.ts";
@@ -244,7 +244,7 @@ export class Singleton
     stopListening();
     const error = outcome.status === "rejected" ? identifyError((outcome.reason as BodyFailure).cause) : undefined;
     if (error !== undefined || !signal.aborted) {
-      const start = { startedAt, by: `${hostname()} ${process.pid}`, requestedBy: undefined };
+      const start = { startedAt, by: processName(), requestedBy: undefined };
       const durationMs = Math.round(clock.nowMs() - startMs);
       await this.#record({ ...start, state: error === undefined ? "done" : "failed", durationMs, error }, leadership);
     }

@@ -95,7 +95,8 @@ const heldLocks = new AsyncLocalStorage<HeldLock>();
  *
  * @param name The lock's name, or a function that derives it from the method's arguments.
  * @param options.timeout How long to wait for the lock. Default: indefinitely.
- * @param options.runTimeout Time limit of the method, after which the signal of {@link currentLock} aborts. Default: none.
+ * @param options.runTimeout Time limit of the method, after which the signal of {@link currentLock} aborts. The lock is
+ *   released 30 s later even if the method is still running. Default: none.
  */
 export function WithLock<Args extends unknown[]>(
   name: string | ((...args: Args) => string),

@@ -31,7 +31,8 @@ export function runWithin<T>(owned: readonly Ownership[], timeoutMs: number, bod
   const warn = warnFor(client, "QuorateLockWarning");
   const subject = `the callback of lock ${first.name}`;
   return runOwning(owned, async () => {
-    const monitor = new RunMonitor({
+    // A callback that is abandoned is reported once, because a timer for each would accumulate without limit.
+    using monitor = new RunMonitor({
       clock: client.clock,
       kind: "lock",
       name: first.name,
@@ -50,8 +51,6 @@ export function runWithin<T>(owned: readonly Ownership[], timeoutMs: number, bod
         if (monitor.timeout === undefined) throw error;
         if (!isEcho(error, monitor.timeout)) warn(`${subject} threw after its runTimeout: ${reasonOf(error)}`, error);
         return undefined;
-      } finally {
-        monitor[Symbol.dispose]();
       }
     };
     const result = await Promise.race([call(), monitor.stuck]);

@@ -19,7 +19,7 @@ import {
   startSingleton,
 } from "../../../recipes/index.ts";
 import { describeHolder } from "../../../recipes/ownership/contenders.ts";
-import type { Client } from "../../../sdk/index.ts";
+import { type Client, op } from "../../../sdk/index.ts";
 import { simulate } from "../../support/simulation.ts";
 import { sleep, waitFor } from "../../support/wait.ts";
 
@@ -255,4 +255,116 @@ simulate("deleting a job spares the marker of a one-time task with its name", as
   await deleteJob(client, "cleanup");
   assert.equal(await runOnce(client, "cleanup", () => undefined), false);
   assert.equal(await inspectJob(client, "cleanup"), undefined);
+});
+
+simulate("deleting a job spares keys that only resemble its records", async (world) => {
+  const client = await world.connect();
+  const job = startSchedule(client, "search", yearly, () => undefined);
+  await untilLed(client, "search");
+  await job.close();
+  await client.kv.put("search", JSON.stringify({ pattern: "*.ts" }));
+  await runOnce(client, "search//job/migration", () => undefined);
+  await deleteJob(client, "search");
+  assert.deepEqual(
+    (await client.kv.keys({ prefix: "search" })).map(({ key }) => key),
+    ["search", "search//job/migration"],
+  );
+});
+
+simulate("a paused singleton can be seen, resumed and deleted while it has no instance", async (world) => {
+  const client = await world.connect();
+  for (const command of [resumeJob, deleteJob]) {
+    const job = startSingleton(client, "poll", untilAborted);
+    await waitFor("the task", () => job.state === "running");
+    await pauseJob(client, "poll", { by: "ann" });
+    await job.close();
+    assert.deepEqual(
+      (await listJobs(client)).jobs.map(({ name, kind, pause }) => [name, kind, pause?.by]),
+      [["poll", "singleton", "ann"]],
+    );
+    await command(client, "poll");
+    assert.equal(await client.kv.count({ prefix: "poll" }), 0);
+  }
+});
+
+simulate("a slot of a pause counts as missed if no instance was there to skip it", async (world) => {
+  const client = await world.connect();
+  let runs = 0;
+  const deploy = () => startSchedule(client, "report", "*/10 * * * * *", () => runs++).on("warning", () => undefined);
+  const first = deploy();
+  await waitFor("a run", () => runs === 1);
+  await pauseJob(client, "report");
+  await first.close();
+  await sleep(32_000);
+  await resumeJob(client, "report");
+  await using _second = deploy();
+  await sleep(3000);
+  assert.equal(runs, 2);
+});
+
+simulate("ten minutes without a failure end the consecutive failures of a singleton", async (world) => {
+  const registry = new prometheus.Registry();
+  using _metrics = collectMetrics(prometheus, { registry });
+  const client = await world.connect();
+  const earlier = { state: "failed", startedAt: new Date(client.clock.wallMs() - 11 * 60_000), durationMs: 1, by: "" };
+  await client.kv.put("poll//job/history", JSON.stringify({ kind: "singleton", results: [earlier, earlier] }));
+  assert.equal((await inspectJob(client, "poll"))?.failures, 0);
+  let starts = 0;
+  const body = (context: { readonly signal: AbortSignal }) => (++starts === 1 ? assert.fail() : untilAborted(context));
+  await using _job = startSingleton(client, "poll", body).on("failure", () => undefined);
+  await waitFor("the restart", () => starts === 2);
+  const { results, failures } = (await inspectJob(client, "poll"))!;
+  assert.deepEqual([results.length, failures], [3, 1]);
+  assert.match(await registry.metrics(), /job_repeated_failures_total\{kind="singleton"\} 0\n/);
+});
+
+simulate("a result that only the schedule's record has ends the failures of its history", async (world) => {
+  const client = await world.connect();
+  const job = startSchedule(client, "report", everySecond, () => assert.fail()).on("failure", () => undefined);
+  await waitFor("two failures", async () => (await inspectJob(client, "report"))?.failures === 2);
+  await job.close();
+  await sleep(5000);
+  // What the leader writes after a rollback to an SDK that keeps no history.
+  const record = JSON.parse((await client.kv.get("report"))!.value);
+  const [startedAt, finishedAt] = [500, 0].map((agoMs) => new Date(client.clock.wallMs() - agoMs));
+  await client.kv.put("report", JSON.stringify({ ...record, outcome: "done", startedAt, finishedAt }));
+  const { results, failures } = (await inspectJob(client, "report"))!;
+  assert.deepEqual([results.map(({ state }) => state), failures], [["done", "failed", "failed"], 0]);
+});
+
+simulate("a command whose write gets no response in time rejects with a timeout", async (world) => {
+  const [worker, operator] = [await world.connect(), await world.start()];
+  await using _job = startSchedule(worker, "report", yearly, () => undefined);
+  await untilLed(worker, "report");
+  const write = operator.faults.holdResponse("KV/Txn");
+  await assert.rejects(pauseJob(operator.client, "report", { timeout: "1s" }), { code: "TIMEOUT", outcome: "unknown" });
+  await write.release();
+});
+
+simulate("a request whose response is lost is not sent again", async (world) => {
+  const [worker, operator] = [await world.connect(), await world.start()];
+  let runs = 0;
+  await using _job = startSchedule(worker, "report", yearly, () => runs++);
+  await untilLed(worker, "report");
+  const write = operator.faults.holdResponse("KV/Txn");
+  const rejected = assert.rejects(runJob(operator.client, "report"), { outcome: "unknown" });
+  await waitFor("the run", () => runs === 1);
+  write.drop();
+  await rejected;
+  await sleep(5000);
+  assert.equal(runs, 1);
+});
+
+simulate("many jobs under one prefix are all listed", async (world) => {
+  const client = await world.connect();
+  const history = JSON.stringify({ kind: "singleton", results: [] });
+  // A schedule with four instances has as many keys.
+  const suffixes = ["//job/history", "", "/a", "/b", "/c", "/d"];
+  for (let job = 0; job < 400; job++)
+    await client
+      .txn()
+      .then(...suffixes.map((suffix) => op.put(`jobs/${job}${suffix}`, history)))
+      .commit();
+  const { jobs, isTruncated } = await listJobs(client, { startsWith: "jobs/" });
+  assert.deepEqual([jobs.length, isTruncated], [400, false]);
 });

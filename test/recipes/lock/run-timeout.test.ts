@@ -52,4 +52,6 @@ simulate("a callback that ignores its signal loses the lock after 30 s, and cann
   await hung;
   await assert.rejects(lock.commit(client.txn().then(op.put("late", ""))), OwnershipLostError);
   assert.match(world.warnings.join(), /callback of lock a is still running .* may overlap with the next holder/);
+  await sleep(120_000);
+  assert.equal(world.warnings.length, 1);
 });

@@ -2,8 +2,9 @@
 import assert from "node:assert/strict";
 import { once as nextEvent } from "node:events";
 import { test } from "node:test";
-import { Mutex, pauseJob, type ScheduleContext, startSchedule } from "../../../recipes/index.ts";
+import { inspectJob, Mutex, pauseJob, runJob, type ScheduleContext, startSchedule } from "../../../recipes/index.ts";
 import { findRecordedJobs } from "../../../recipes/internal.ts";
+import { ignoreCodes } from "../../../tools/diagnostics/client-errors.ts";
 import { checkJob } from "../../../tools/diagnostics/doctor/jobs.ts";
 import { runDoctor } from "../../../tools/diagnostics/index.ts";
 import { eachTarget } from "../../recipes/support.ts";
@@ -48,5 +49,26 @@ eachTarget((world) => {
     assert.deepEqual(await findingsAfter(25 * 60), late);
     await pauseJob(client, `${prefix}limited`);
     assert.deepEqual(await findingsAfter(25 * 60), ["job.paused limited", ...late.slice(0, -1)]);
+  });
+
+  test("the doctor reports a timeout of a requested run, until a later run succeeds", async () => {
+    const client = await world.connect();
+    const name = `${world.prefix()}report`;
+    let runs = 0;
+    const body = ({ signal }: ScheduleContext) => (++runs === 1 ? nextEvent(signal, "abort") : undefined);
+    await using _job = startSchedule(client, name, "0 0 29 2 *", body, { runTimeout: 1 }).on(
+      "failure",
+      () => undefined,
+    );
+    const findingsAfterRun = async (count: number) => {
+      // A leader leaves the election for a moment after a timeout.
+      await waitFor("the request", () => runJob(client, name).catch(ignoreCodes("NOT_FOUND", "FAILED_PRECONDITION")));
+      await waitFor("its result", async () => (await inspectJob(client, name))?.results.length === count);
+      const { jobs } = await findRecordedJobs(client, [name], new AbortController().signal);
+      return jobs
+        .filter(({ info }) => info.name === name)
+        .flatMap((job) => checkJob(job, Date.now()).map(({ code }) => code));
+    };
+    assert.deepEqual([await findingsAfterRun(1), await findingsAfterRun(2)], [["schedule.timedOut"], []]);
   });
 });

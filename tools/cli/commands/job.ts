@@ -1,5 +1,7 @@
 // `job list|show|run|pause|resume|delete`: shows and steers schedules and singletons.
 
+import { X509Certificate } from "node:crypto";
+import { readFileSync } from "node:fs";
 import { hostname } from "node:os";
 import {
   deleteJob,
@@ -11,8 +13,12 @@ import {
   runJob,
 } from "../../../recipes/internal.ts";
 import type { Client } from "../../../sdk/index.ts";
+import { isDenied } from "../../../sdk/internal.ts";
+import { certificateNames } from "../../../server/transport/tls/certificate.ts";
+import { scanJobs } from "../../console/live/job-scan.ts";
 import type { Command } from "../client/command.ts";
 import { CommandError } from "../client/command-error.ts";
+import { readTls } from "../client/connect.ts";
 import type { CommandContext } from "../client/context.ts";
 import { flag } from "../flag.ts";
 import { jobJson, jobTable, jobText } from "../printers/jobs.ts";
@@ -29,15 +35,39 @@ const list: Command = {
   name: "job list",
   usage: "[prefix]",
   summary: "Lists the schedules and singletons, with their next runs and last results",
-  details: "Requires read permission on the prefix, such as jobs/, or without one on all keys.",
+  details: "A user who may not read the whole prefix, or without one all keys, gets the jobs that their roles cover.",
   async run(context) {
     context.expectAtMost(1, "job list takes at most a prefix");
-    const [startsWith] = context.args;
-    const { jobs, isTruncated } = await listJobs(await context.client(), { startsWith, ...context.callOptions });
+    const { jobs, isTruncated } = await listReadable(context, context.args[0] ?? "");
     await print(context, jobs.map(jobJson), () => jobTable(jobs, Date.now()));
     if (isTruncated) context.warn("The search skipped keys, so jobs may be missing. Pass a prefix to search fewer.");
   },
 };
+
+/** An application's role covers the names of its jobs, but no prefix that they share. */
+async function listReadable(context: CommandContext, startsWith: string): ReturnType<typeof listJobs> {
+  const client = await context.client();
+  try {
+    return await listJobs(client, { startsWith, ...context.callOptions });
+  } catch (error) {
+    const user = isDenied(error) ? clusterUserOf(context) : "";
+    if (user === "") throw error;
+    const { jobs, isTruncated } = await scanJobs(client, user, new AbortController().signal);
+    context.warn(`Listing only the jobs that user ${user} may read.`);
+    return { jobs: jobs.filter(({ name }) => name.startsWith(startsWith)), isTruncated };
+  }
+}
+
+const loginOf = ({ flags }: CommandContext): string => flags.string("user").split(":")[0]!;
+
+/** Returns the user of the password or the certificate, or `""` if the credentials name none. */
+function clusterUserOf(context: CommandContext): string {
+  const login = loginOf(context);
+  if (login !== "") return login;
+  const { cert, certFile } = readTls(context.flags, "") ?? {};
+  const pem = certFile === undefined ? cert : readFileSync(certFile);
+  return pem === undefined ? "" : certificateNames(new X509Certificate(pem)).commonName;
+}
 
 /** Declares a command whose one argument is the name of a job. */
 function onJob(
@@ -57,8 +87,9 @@ function onJob(
 const report = (context: CommandContext, job: string, isChanged: boolean, text: string): Promise<void> =>
   print(context, { job, isChanged }, () => lines([text]));
 
-function orderOf({ flags, callOptions }: CommandContext): JobOrderOptions {
-  const user = flags.string("user").split(":")[0] || process.env["USER"] || process.env["USERNAME"];
+function orderOf(context: CommandContext): JobOrderOptions {
+  const { flags, callOptions } = context;
+  const user = loginOf(context) || process.env["USER"] || process.env["USERNAME"];
   const by = flags.string("by") || (user ? `${user}@${hostname()}` : hostname());
   return { by, reason: flags.string("reason") || undefined, ...callOptions };
 }
@@ -108,7 +139,7 @@ const resume = onJob(
   {
     name: "job resume",
     summary: "Ends the pause of a job",
-    details: `A schedule runs the slots of the pause only if it has missed: "all". ${needsSupport}`,
+    details: `The leader of a schedule has skipped the slots of the pause, unless it has missed: "all". ${needsSupport}`,
   },
   async (context, client, name) => {
     const wasPaused = await resumeJob(client, name, context.callOptions);
@@ -128,6 +159,4 @@ const remove = onJob(
   },
 );
 
-export const commands: readonly Command[] = [list, show, run, pause, resume, remove].map((command) => ({
-  ...command,
-}));
+export const commands: readonly Command[] = [list, show, run, pause, resume, remove];

@@ -3,6 +3,7 @@
 import type { JobInfo, JobInstance, JobOrder, JobResult } from "../../../recipes/internal.ts";
 import { formatLeaseId } from "../../../sdk/internal.ts";
 import { goDuration } from "../../../server/lib/go-text.ts";
+import { errorText, lateSlotMs } from "../../diagnostics/doctor/jobs.ts";
 import { describeHolder } from "../../diagnostics/explain/explanation.ts";
 import { lines, table, timeOf } from "./report.ts";
 
@@ -24,22 +25,21 @@ const durationText = ({ durationMs }: JobResult): string =>
 const patternText = ({ pattern, timeZone }: JobInfo): string =>
   pattern === undefined ? "" : `${pattern} (${timeZone})`;
 
-const resultText = ({ state, error }: JobResult): string =>
-  [state, error?.name, error?.code].filter((part) => part !== undefined).join(" ");
+const resultText = (result: JobResult): string => `${result.state} ${errorText(result)}`.trimEnd();
 
 const orderText = ({ by, at, reason }: JobOrder): string =>
   `by ${by} at ${timeText(at)}${reason === undefined ? "" : `: ${reason}`}`;
 
-function stateText({ kind, pause, leader, running }: JobInfo): string {
+function stateText({ kind, pause, leader, running, failures }: JobInfo): string {
   if (running !== undefined) return pause === undefined ? "running" : "running, paused";
   if (pause !== undefined) return "paused";
-  if (leader === undefined) return "no instance";
+  // A singleton leaves the election between a failure and its restart, which looks the same as a stopped process.
+  if (leader === undefined) return kind === "singleton" && failures > 0 ? "restarting or stopped" : "no instance";
   return kind === "singleton" ? "running" : "waiting";
 }
 
-/** A slot is overdue after a minute, which outlasts the failover after a crash. */
 const nextText = ({ nextRunAt }: JobInfo, nowMs: number): string =>
-  nextRunAt === undefined ? "" : timeText(nextRunAt) + (nowMs - nextRunAt.getTime() > 60_000 ? " (overdue)" : "");
+  nextRunAt === undefined ? "" : timeText(nextRunAt) + (nowMs - nextRunAt.getTime() > lateSlotMs ? " (overdue)" : "");
 
 export function jobTable(jobs: readonly JobInfo[], nowMs: number): string {
   const lastText = ({ results: [last], failures }: JobInfo): string =>

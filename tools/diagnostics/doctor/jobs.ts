@@ -1,6 +1,6 @@
 // Reports a schedule or singleton that fails, makes no progress or is paused.
 
-import type { JobInfo, StoredJob } from "../../../recipes/internal.ts";
+import type { JobInfo, JobResult, StoredJob } from "../../../recipes/internal.ts";
 import { shellQuotePositional } from "../../../server/lib/shell-quote.ts";
 import { describeHolder } from "../explain/explanation.ts";
 import { type Finding, finding } from "../finding.ts";
@@ -8,24 +8,23 @@ import { type Finding, finding } from "../finding.ts";
 /** How long a run may block the next slot. It allows for a small difference between the clocks. */
 const blockedSlotMs = 10_000;
 /** How late a slot may be without a run in progress. It outlasts the failover after a crash. */
-const lateSlotMs = 60_000;
-/** A singleton restarts within a minute, and records no success while it runs. */
-const minRecoveryMs = 120_000;
+export const lateSlotMs = 60_000;
+
+/** Returns the name and code of what a run threw, as far as they are known. */
+export const errorText = ({ error }: JobResult): string =>
+  [error?.name, error?.code].filter((part) => part !== undefined).join(" ");
 
 export function checkJob(job: StoredJob, nowMs: number): readonly Finding[] {
   const advice = `quorate job show ${shellQuotePositional(job.info.name)}`;
-  return [...failureFindings(job, nowMs, advice), ...progressFindings(job, nowMs, advice), ...pauseFindings(job.info)];
+  return [...failureFindings(job, advice), ...progressFindings(job, nowMs, advice), ...pauseFindings(job.info, advice)];
 }
 
-function failureFindings({ info, hasTimedOut }: StoredJob, nowMs: number, advice: string): readonly Finding[] {
-  const { name, kind, failures: count, results } = info;
+function failureFindings({ info, hasTimedOut }: StoredJob, advice: string): readonly Finding[] {
+  const { name, failures: count, results } = info;
   if (hasTimedOut && count < 2) return [finding("warning", "schedule.timedOut", { name }, advice)];
   const last = results.find(({ state }) => state === "failed");
   if (count === 0 || last === undefined) return [];
-  const { startedAt, durationMs = 0 } = last;
-  const sinceMs = nowMs - startedAt.getTime() - durationMs;
-  if (kind === "singleton" && sinceMs > minRecoveryMs + durationMs) return [];
-  const error = [last.error?.name, last.error?.code].filter((part) => part !== undefined).join(" ") || "?";
+  const error = errorText(last) || "?";
   return count === 1
     ? [finding("note", "job.failed", { name, error, who: last.by }, advice)]
     : [finding("warning", "job.failing", { name, count, error, who: last.by }, advice)];
@@ -45,10 +44,10 @@ function progressFindings({ info, overdueAfterMs }: StoredJob, nowMs: number, ad
   return [finding("warning", code, { name, lateSeconds: lateMs / 1000 }, advice)];
 }
 
-function pauseFindings({ name, pause, instances }: JobInfo): readonly Finding[] {
+function pauseFindings({ name, pause, instances }: JobInfo, advice: string): readonly Finding[] {
   if (pause === undefined) return [];
   const older = instances.find(({ isControllable }) => !isControllable);
   return older === undefined
-    ? [finding("note", "job.paused", { name, who: pause.by }, `quorate job show ${shellQuotePositional(name)}`)]
+    ? [finding("note", "job.paused", { name, who: pause.by }, advice)]
     : [finding("warning", "job.pauseIgnored", { name, who: describeHolder(older.info, older.leaseId) })];
 }

@@ -1,10 +1,13 @@
 // Operates a failing schedule as its own application's user, and takes a lock with a limit on the wait.
 import assert from "node:assert/strict";
+import { once } from "node:events";
+import { join } from "node:path";
 import { test } from "node:test";
-import { Mutex, startSchedule } from "../../../../recipes/index.ts";
+import { inspectJob, Mutex, startSchedule, startSingleton } from "../../../../recipes/index.ts";
 import { connect } from "../../../../sdk/index.ts";
 import { targets } from "../../../support/server-under-test.ts";
 import { waitFor } from "../../../support/wait.ts";
+import { appClusters, connectWith } from "../app/app-cluster.ts";
 import { runInProcess } from "../run-program.ts";
 
 for (const target of targets()) {
@@ -83,5 +86,39 @@ for (const target of targets()) {
     assert.equal(await client.kv.count({ prefix: "cron/" }), 1);
     await held.release();
     assert.deepEqual([await lock("0"), await lock("1m")], [3, 3]);
+  });
+}
+
+for (const [title, getCluster] of appClusters()) {
+  test(`${title}: an application lists its own jobs, and deletes none in part`, async () => {
+    const cluster = await getCluster();
+    const create = async (app: string, flags: string) => {
+      const file = join(cluster.dir, `${app}.json`);
+      await cluster.must(`app create ${app} --namespace=prod/ ${flags} --yes --output=${file}`);
+      return { file, run: (line: string) => runInProcess(line.split(" "), { env: { QUORATECTL_CONTEXT: file } }) };
+    };
+    const shop = await create("shop", "--values=jobs/report --locks=jobs/poll");
+    await using worker = await connectWith(shop.file);
+    const report = startSchedule(worker, "jobs/report", "0 0 29 2 *", () => undefined);
+    await using poll = startSingleton(worker, "jobs/poll", ({ signal }) => once(signal, "abort"));
+    await using _other = startSchedule(cluster.root, "prod/jobs/reporting", "0 0 29 2 *", () => undefined);
+    await waitFor(
+      "both jobs",
+      async () => poll.state === "running" && (await inspectJob(worker, "jobs/report"))?.pattern !== undefined,
+    );
+    await report.close();
+    const listed = async (line: string): Promise<readonly string[]> => {
+      const { status, stdout, stderr } = await shop.run(line);
+      assert.equal(status, 0, stderr);
+      assert.match(stderr, /only the jobs that user \S*shop may read/);
+      return JSON.parse(stdout.toString()).map(({ name }: { readonly name: string }) => name);
+    };
+    assert.deepEqual(await listed("job list"), ["jobs/poll", "jobs/report"]);
+    assert.deepEqual(await listed("job list jobs/r"), ["jobs/report"]);
+
+    const partial = await create("partial", "--locks=jobs/report");
+    assert.match((await partial.run("job delete jobs/report")).stderr, /permission denied/);
+    assert.equal((await shop.run("job delete jobs/report")).status, 0);
+    assert.equal(await cluster.root.kv.get("prod/jobs/report"), undefined);
   });
 }
