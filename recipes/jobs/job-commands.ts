@@ -15,7 +15,7 @@ import { formatLeaseId } from "../../sdk/internal.ts";
 import { isUnconfirmed } from "../errors.ts";
 import { checkClient } from "../internal/check-client.ts";
 import { readFromCluster, retry, retryRead, type WaitDeadline, waitForCluster } from "../internal/waiting.ts";
-import { checkedName, queuePrefix } from "../ownership/contenders.ts";
+import { checkedName } from "../ownership/contenders.ts";
 import { type JobInfo, type JobInstance, readJob, type StoredJob } from "./job-info.ts";
 import { encodeOrder, type JobOrder, jobKeys, pauseKey, processName, requestKey } from "./job-records.ts";
 
@@ -110,7 +110,9 @@ export async function deleteJob(client: Client, name: string, options: CallOptio
       );
       const [instance] = info.instances;
       if (instance !== undefined) throw refusal("delete", name, `${describe(instance)} still runs it; stop that first`);
-      const conditions = [compare({ prefix: queuePrefix(name) }).createRevision("<", revision + 1n)];
+      // A condition on the candidates' prefix would never hold beside a busy nested name. An instance that has joined since
+      // the read, and written nothing, starts as it would after the deletion.
+      const conditions = jobKeys(name).map((key) => compare(key).modRevision("<", revision + 1n));
       const deletions = jobKeys(name).map((key) => op.delete(key));
       if (recordRevision !== undefined) {
         conditions.push(compare(name).modRevision("==", recordRevision));

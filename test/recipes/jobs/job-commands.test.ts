@@ -271,6 +271,20 @@ simulate("deleting a job spares keys that only resemble its records", async (wor
   );
 });
 
+simulate("a job is deleted although keys are being created under a nested name", async (world) => {
+  const [client, operator] = [await world.connect(), await world.start()];
+  const job = startSchedule(client, "mail", yearly, () => undefined);
+  await untilLed(client, "mail");
+  await job.close();
+  const write = operator.faults.holdRequest("KV/Txn");
+  const deleting = deleteJob(operator.client, "mail");
+  await write.reached;
+  await client.kv.put("mail/outbox/1", "");
+  await write.release();
+  assert.equal(await client.kv.get("mail"), undefined);
+  await deleting;
+});
+
 simulate("a paused singleton can be seen, resumed and deleted while it has no instance", async (world) => {
   const client = await world.connect();
   for (const command of [resumeJob, deleteJob]) {

@@ -62,7 +62,8 @@ eachTarget((world) => {
     );
     const findingsAfterRun = async (count: number) => {
       // A leader leaves the election for a moment after a timeout.
-      await waitFor("the request", () => runJob(client, name).catch(ignoreCodes("NOT_FOUND", "FAILED_PRECONDITION")));
+      const request = () => runJob(client, name).catch(ignoreCodes("NOT_FOUND", "FAILED_PRECONDITION"));
+      await waitFor("the request", async () => (await request()) === true);
       await waitFor("its result", async () => (await inspectJob(client, name))?.results.length === count);
       const { jobs } = await findRecordedJobs(client, [name], new AbortController().signal);
       return jobs
