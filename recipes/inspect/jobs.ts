@@ -61,7 +61,7 @@ async function readJobs(client: Client, found: readonly string[], signal: AbortS
  * @throws {TimeoutError} `timeout` (default: `"30s"`) elapsed.
  * @example
  * const { jobs } = await listJobs(client, { startsWith: "jobs/" });
- * for (const { name, failures } of jobs) console.log(name, failures);
+ * for (const { name, consecutiveFailures } of jobs) console.log(name, consecutiveFailures);
  */
 export async function listJobs(
   client: Client,

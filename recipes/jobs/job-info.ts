@@ -47,7 +47,7 @@ export interface JobInfo {
   /** The last ten results, newest first. */
   readonly results: readonly JobResult[];
   /** How many of those have failed since the last success. For a singleton, ten minutes without a failure are one. */
-  readonly failures: number;
+  readonly consecutiveFailures: number;
 }
 
 /** What the commands and the tools need besides. */
@@ -93,7 +93,7 @@ export async function readJob(client: Client, name: string, signal: AbortSignal)
     pause,
     request: requestText === undefined ? undefined : decodeOrder(requestText),
     results,
-    failures: consecutiveFailures(kind, results, client.clock.wallMs()),
+    consecutiveFailures: consecutiveFailures(kind, results, client.clock.wallMs()),
   };
   const isRecord = record.pattern !== undefined && record.since !== undefined;
   return {

@@ -43,8 +43,8 @@ export interface JobResult {
 export interface JobOrder {
   /** Who gave it, in their own words. */
   readonly by: string;
-  /** When, by their clock. */
-  readonly at: Date;
+  /** When, by their clock; `undefined` if the key was written by hand. */
+  readonly at: Date | undefined;
   readonly reason: string | undefined;
 }
 
@@ -146,5 +146,5 @@ export const encodeOrder = (order: JobOrder, kind: JobKind): string => JSON.stri
 /** Any value counts, so that `quorate put` can pause a job too. */
 export function decodeOrder(text: string): JobOrder {
   const { by, at, reason } = parseFields(text);
-  return { by: textOf(by) ?? "unknown", at: toDate(at) ?? new Date(0), reason: textOf(reason) };
+  return { by: textOf(by) ?? "unknown", at: toDate(at), reason: textOf(reason) };
 }

@@ -8,7 +8,7 @@ import { acquire, type Claim, tryAcquire } from "../ownership/acquire.ts";
 import { checkedName } from "../ownership/contenders.ts";
 import { Ownership } from "../ownership/ownership.ts";
 import { handOver } from "../ownership/run-owning.ts";
-import { type RunOptions, runWithin, splitRunOptions } from "../ownership/run-timeout.ts";
+import { type LockRunOptions, runWithin, splitRunOptions } from "../ownership/run-timeout.ts";
 
 /**
  * A held lock or semaphore permit. Pass `token` with writes to external resources and `signal` to long-running work.
@@ -104,7 +104,7 @@ export abstract class Lockable {
    * @throws {TimeoutError} `body` exceeded `runTimeout`. The outcome is `unknown`.
    * @throws Otherwise the error of {@link acquire} or of `body`.
    */
-  async runExclusive<T>(body: (lock: HeldLock) => Promise<T> | T, options: RunOptions = {}): Promise<T> {
+  async runExclusive<T>(body: (lock: HeldLock) => Promise<T> | T, options: LockRunOptions = {}): Promise<T> {
     checkType(body, "function", "callback");
     const [runTimeoutMs, call] = splitRunOptions(options);
     const lock = await this.acquireForRecipe(call);

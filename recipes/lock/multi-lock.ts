@@ -9,7 +9,7 @@ import { checkClient } from "../internal/check-client.ts";
 import { anySignal, defaultTimeoutMs, hasZeroTimeout, WaitDeadline } from "../internal/waiting.ts";
 import { commitGuarded } from "../ownership/guarded-commit.ts";
 import { handOver, releaseAfter } from "../ownership/run-owning.ts";
-import { type RunOptions, runWithin, splitRunOptions } from "../ownership/run-timeout.ts";
+import { type LockRunOptions, runWithin, splitRunOptions } from "../ownership/run-timeout.ts";
 import type { HeldLock, Lockable } from "./lockable.ts";
 
 /** Each lock is one condition of a guarded transaction, and `--max-txn-ops` defaults to 128. */
@@ -139,7 +139,7 @@ async function acquireInOrder(locks: readonly Lockable[], options: CallOptions):
 export async function runWithLocks<T>(
   locks: readonly Lockable[],
   body: (locks: HeldLocks) => Promise<T> | T,
-  options: RunOptions = {},
+  options: LockRunOptions = {},
 ): Promise<T> {
   checkType(body, "function", "callback");
   const [runTimeoutMs, call] = splitRunOptions(options);

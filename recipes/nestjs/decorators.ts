@@ -5,9 +5,9 @@ import { Inject } from "@nestjs/common";
 import {
   type HeldLock,
   InvalidArgumentError,
+  type LockRunOptions,
   Mutex,
   QuorateService,
-  type RunOptions,
   type ScheduleContext,
   type ScheduleOptions,
 } from "../everything.ts";
@@ -100,7 +100,7 @@ const heldLocks = new AsyncLocalStorage<HeldLock>();
  */
 export function WithLock<Args extends unknown[]>(
   name: string | ((...args: Args) => string),
-  options: Pick<RunOptions, "timeout" | "runTimeout"> = {},
+  options: Pick<LockRunOptions, "timeout" | "runTimeout"> = {},
 ): LockDecorator<Args> {
   return (prototype: object, key: string | symbol, descriptor: { value?: AsyncMethod }) => {
     const method = instanceMethod("@WithLock", prototype, key, descriptor);

@@ -9,7 +9,7 @@ import type { Ownership } from "./ownership.ts";
 import { isEcho, runOwning } from "./run-owning.ts";
 
 /** Options of {@link Lockable.runExclusive} and {@link runWithLocks}. `timeout` limits only the wait for the lock. */
-export interface RunOptions extends CallOptions {
+export interface LockRunOptions extends CallOptions {
   /**
    * Time limit of the callback. When it elapses, the lock's signal aborts with a `TimeoutError`, with which the call then
    * rejects. The lock is released when the callback returns, or after a further 30 s, from when the callback cannot commit
@@ -18,7 +18,7 @@ export interface RunOptions extends CallOptions {
   readonly runTimeout?: Duration | undefined;
 }
 
-export function splitRunOptions(options: RunOptions): readonly [runTimeoutMs: number, call: CallOptions] {
+export function splitRunOptions(options: LockRunOptions): readonly [runTimeoutMs: number, call: CallOptions] {
   const call = checkCallOptions(options, ["runTimeout"]);
   return [toRunTimeoutMs(options.runTimeout), call];
 }

@@ -46,7 +46,7 @@ simulate("the last ten results have the name and code of an error, and nothing o
     await sleep(200);
     if (++runs > 9) throw thrown[runs - 10];
   }).on("failure", () => undefined);
-  await waitFor("twelve runs", async () => (await inspectJob(operator, "report"))?.failures === 3);
+  await waitFor("twelve runs", async () => (await inspectJob(operator, "report"))?.consecutiveFailures === 3);
   assert.match(await registry.metrics(), /schedule_next_run_timestamp_seconds\{schedule="report"\} \d+\n/);
   await job.close();
   const { results, pattern, timeZone, leader } = (await inspectJob(operator, "report"))!;
@@ -322,28 +322,28 @@ simulate("ten minutes without a failure end the consecutive failures of a single
   const client = await world.connect();
   const earlier = { state: "failed", startedAt: new Date(client.clock.wallMs() - 11 * 60_000), durationMs: 1, by: "" };
   await client.kv.put("poll//job/history", JSON.stringify({ kind: "singleton", results: [earlier, earlier] }));
-  assert.equal((await inspectJob(client, "poll"))?.failures, 0);
+  assert.equal((await inspectJob(client, "poll"))?.consecutiveFailures, 0);
   let starts = 0;
   const body = (context: { readonly signal: AbortSignal }) => (++starts === 1 ? assert.fail() : untilAborted(context));
   await using _job = startSingleton(client, "poll", body).on("failure", () => undefined);
   await waitFor("the restart", () => starts === 2);
-  const { results, failures } = (await inspectJob(client, "poll"))!;
-  assert.deepEqual([results.length, failures], [3, 1]);
+  const { results, consecutiveFailures } = (await inspectJob(client, "poll"))!;
+  assert.deepEqual([results.length, consecutiveFailures], [3, 1]);
   assert.match(await registry.metrics(), /job_repeated_failures_total\{kind="singleton"\} 0\n/);
 });
 
 simulate("a result that only the schedule's record has ends the failures of its history", async (world) => {
   const client = await world.connect();
   const job = startSchedule(client, "report", everySecond, () => assert.fail()).on("failure", () => undefined);
-  await waitFor("two failures", async () => (await inspectJob(client, "report"))?.failures === 2);
+  await waitFor("two failures", async () => (await inspectJob(client, "report"))?.consecutiveFailures === 2);
   await job.close();
   await sleep(5000);
   // What the leader writes after a rollback to an SDK that keeps no history.
   const record = JSON.parse((await client.kv.get("report"))!.value);
   const [startedAt, finishedAt] = [500, 0].map((agoMs) => new Date(client.clock.wallMs() - agoMs));
   await client.kv.put("report", JSON.stringify({ ...record, outcome: "done", startedAt, finishedAt }));
-  const { results, failures } = (await inspectJob(client, "report"))!;
-  assert.deepEqual([results.map(({ state }) => state), failures], [["done", "failed", "failed"], 0]);
+  const { results, consecutiveFailures } = (await inspectJob(client, "report"))!;
+  assert.deepEqual([results.map(({ state }) => state), consecutiveFailures], [["done", "failed", "failed"], 0]);
 });
 
 simulate("a command whose write gets no response in time rejects with a timeout", async (world) => {

@@ -28,9 +28,9 @@ const patternText = ({ pattern, timeZone }: JobInfo): string =>
 const resultText = (result: JobResult): string => `${result.state} ${errorText(result)}`.trimEnd();
 
 const orderText = ({ by, at, reason }: JobOrder): string =>
-  `by ${by} at ${timeText(at)}${reason === undefined ? "" : `: ${reason}`}`;
+  `by ${by}${at === undefined ? "" : ` at ${timeText(at)}`}${reason === undefined ? "" : `: ${reason}`}`;
 
-function stateText({ kind, pause, leader, running, failures }: JobInfo): string {
+function stateText({ kind, pause, leader, running, consecutiveFailures: failures }: JobInfo): string {
   if (running !== undefined) return pause === undefined ? "running" : "running, paused";
   if (pause !== undefined) return "paused";
   // A singleton leaves the election between a failure and its restart, which looks the same as a stopped process.
@@ -42,7 +42,7 @@ const nextText = ({ nextRunAt }: JobInfo, nowMs: number): string =>
   nextRunAt === undefined ? "" : timeText(nextRunAt) + (nowMs - nextRunAt.getTime() > lateSlotMs ? " (overdue)" : "");
 
 export function jobTable(jobs: readonly JobInfo[], nowMs: number): string {
-  const lastText = ({ results: [last], failures }: JobInfo): string =>
+  const lastText = ({ results: [last], consecutiveFailures: failures }: JobInfo): string =>
     last === undefined ? "" : resultText(last) + (failures > 1 ? ` (${failures} in a row)` : "");
   return table(
     ["Job", "Pattern", "State", "Next Run", "Instance", "Last Result"],

@@ -46,7 +46,7 @@ export const jobRoutes: readonly Route[] = [
 ];
 
 function toRow(job: JobInfo): JobRow {
-  const { name, kind, pattern, timeZone, leader, failures } = job;
+  const { name, kind, pattern, timeZone, leader } = job;
   const info = leader?.info;
   return {
     name,
@@ -67,13 +67,8 @@ function toRow(job: JobInfo): JobRow {
       startedAt: startedAt.toJSON(),
       error: [error?.name, error?.code].filter((part) => part !== undefined).join(" ") || undefined,
     })),
-    failures,
+    failures: job.consecutiveFailures,
   };
 }
 
-/** An order that was written by hand has no time, which the recipe reports as the epoch. */
-const toOrderRow = ({ by, at, reason }: JobOrder): JobOrderRow => ({
-  by,
-  at: at.getTime() === 0 ? "" : at.toJSON(),
-  reason,
-});
+const toOrderRow = ({ by, at, reason }: JobOrder): JobOrderRow => ({ by, at: at?.toJSON() ?? "", reason });

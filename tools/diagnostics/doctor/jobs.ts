@@ -20,7 +20,7 @@ export function checkJob(job: StoredJob, nowMs: number): readonly Finding[] {
 }
 
 function failureFindings({ info, hasTimedOut }: StoredJob, advice: string): readonly Finding[] {
-  const { name, failures: count, results } = info;
+  const { name, consecutiveFailures: count, results } = info;
   if (hasTimedOut && count < 2) return [finding("warning", "schedule.timedOut", { name }, advice)];
   const last = results.find(({ state }) => state === "failed");
   if (count === 0 || last === undefined) return [];
