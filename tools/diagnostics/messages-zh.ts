@@ -100,7 +100,7 @@ export const messagesZh = {
   "xds.noPort": "xDS 客户端不会得到 {address}，因为它没有端口。",
   "xds.noWeight": "xDS 客户端不会得到 {address}，因为它的权重为 0。",
   "xds.hostName": "只有当发现服务器能解析其主机名时，xDS 客户端才会得到 {address}。",
-  "service.left": "{address} 已正常注销，修订版本为 {revision}。",
+  "service.left": "{address} 已注销或被摘除，修订版本为 {revision}。",
   "service.lost": "{address} 未注销就消失了，修订版本为 {revision}：它可能已崩溃、断网时间超过租约，或被他人删除。",
 
   // --- leases ---

@@ -113,7 +113,7 @@ export const texts = {
   "xds.noPort": "xDS clients do not get {address}, because it has no port.",
   "xds.noWeight": "xDS clients do not get {address}, because its weight is 0.",
   "xds.hostName": "xDS clients get {address} only if the registry server can resolve its host name.",
-  "service.left": "{address} deregistered gracefully at revision {revision}.",
+  "service.left": "{address} was deregistered or drained at revision {revision}.",
   "service.lost":
     "{address} was removed at revision {revision} without deregistering: its lease expired or its key was deleted.",
 

@@ -18,13 +18,13 @@ test("refused credentials are not an outage", async () => {
   await site.client.auth.enable();
   await logIn(overview, "bob");
   await expectNoOutage(site);
-  await overview.getByText("3 of 3").waitFor();
+  await overview.getByText("3 of 3", { exact: true }).waitFor();
 
   // The health monitor polls with the credentials of bob.
   await using colleague = await openPage(site.url);
   colleague.page.setDefaultTimeout(timeoutMs);
   await logIn(colleague.page, "root");
-  await colleague.page.getByText("3 of 3").waitFor();
+  await colleague.page.getByText("3 of 3", { exact: true }).waitFor();
   await site.context.close();
   await site.client.auth.users.changePassword("bob", "another");
   const before = Number((await site.client.kv.put("changed", "")).revision);
@@ -60,6 +60,7 @@ test("removals and exports are described as far as they are known", async () => 
   await page.getByRole("row", { name: /a:1 Drained/ }).waitFor();
   await crashed.crash();
   await removed.getByRole("row", { name: /a:1 Unknown/ }).waitFor();
+  await page.locator(".story").getByText("a:1 was deregistered or drained").waitFor();
 
   const replaced = await start("payroll", "b:1");
   await start("payroll", "b:1");
