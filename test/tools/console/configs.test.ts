@@ -4,7 +4,10 @@ import { test } from "node:test";
 import { z } from "zod";
 import { ConfigReleases, generateEncryptionKey, loadConfig, releaseSource } from "../../../recipes/index.ts";
 import { connect } from "../../../sdk/index.ts";
-import type { ConfigDetail, ConfigList } from "../../../tools/console/shared/configs.ts";
+import { startTestServer } from "../../../server/testing/index.ts";
+import { configRoutes } from "../../../tools/console/api/configs.ts";
+import type { RequestContext } from "../../../tools/console/http/routes.ts";
+import type { ConfigDetail, ConfigList, Preview } from "../../../tools/console/shared/configs.ts";
 import { silent } from "../../recipes/config/releases/releases-support.ts";
 import { targets } from "../../support/server-under-test.ts";
 import { waitFor } from "../../support/wait.ts";
@@ -94,4 +97,62 @@ for (const target of targets()) {
     const allowed = { ...edit, baseVersion: 5, text: "login: public", plainText: ["login"] };
     assert.equal((await asRoot("/publish", allowed)).status, 200);
   });
+
+  test(`${target.name}: a new configuration shares a prefix with plain keys only if the user accepts that`, async () => {
+    await using member = await target.start({ args: ["--bcrypt-cost=4"] });
+    await using client = await connect(member.endpoint);
+    await using server = await startConsole({ endpoints: member.endpoint });
+    for (const name of ["config/cart", "releases/cart", "releases/eu/web"]) {
+      await new ConfigReleases(client, name).publish({ limit: 1 });
+    }
+    for (const key of ["config/prices", "/app//a/b", "releases-old"]) await client.kv.put(key, "1");
+    const request = { text: "limit: 1", baseVersion: 0, message: "", create: true };
+    const sharedBy = async (name: string, cookie?: string) => {
+      const { status, body } = await callApi<Preview>(server, "/configs/preview", {
+        body: { ...request, name },
+        cookie,
+      });
+      assert.equal(status, 200, JSON.stringify(body));
+      return body.sharedPrefix;
+    };
+    const publish = async (more: object): Promise<number> =>
+      (await callApi(server, "/configs/publish", { body: { ...request, ...more } })).status;
+
+    for (const name of ["shop", "unused/shop", "releases/shop"]) assert.equal(await sharedBy(name), undefined, name);
+    assert.deepEqual(await sharedBy("/app/shop"), { prefix: "/app/", key: "/app//a/b" });
+    for (const name of ["config/shop", "config/prices/eu"]) {
+      assert.deepEqual(await sharedBy(name), { prefix: "config/", key: "config/prices" });
+      assert.equal(await publish({ name }), 409);
+      assert.deepEqual(await client.kv.keys({ prefix: `${name}/` }), []);
+    }
+    assert.equal(await publish({ name: "config/shop", mayShareWithPlainKeys: true }), 200);
+    for (const name of ["config/prices", "services/shop"]) {
+      assert.equal(await publish({ name, mayShareWithPlainKeys: true }), 400);
+    }
+
+    for (const user of ["root", "ann"]) {
+      await client.auth.roles.add(user);
+      await client.auth.users.add(user, "password");
+      await client.auth.users.grantRole(user, user);
+    }
+    await client.auth.roles.grantPermission("ann", "readwrite", { prefix: "releases/shop/" });
+    await client.auth.enable();
+    const { cookie } = await callApi(server, "/login", { body: { name: "ann", password: "password" } });
+    assert.deepEqual(await sharedBy("releases/shop", cookie), { prefix: "releases/" });
+  });
 }
+
+test("a publish that has not started is dropped when the user leaves", async () => {
+  await using member = await startTestServer();
+  await using client = await connect(member.endpoint);
+  const releases = new ConfigReleases(client, "shop");
+  await releases.publish({ limit: 1 });
+  const route = configRoutes.find(({ path }) => path === "/configs/publish");
+  assert(route !== undefined && "write" in route);
+  const browser = new AbortController();
+  const body = { name: "shop", text: "limit: 2", baseVersion: 1, message: "" };
+  const publishing = route.write({ client, body, signal: browser.signal } as RequestContext);
+  browser.abort();
+  await assert.rejects(publishing, /abort/i);
+  assert.equal((await releases.history()).length, 1);
+});

@@ -15,9 +15,18 @@ import { isDenied } from "../../../sdk/internal.ts";
 import { ApiError } from "../http/api-error.ts";
 import type { RequestContext, Route } from "../http/routes.ts";
 import { nonEmptyString, validate } from "../http/validate.ts";
+import { findSharedPrefix } from "../keys/shared-prefix.ts";
 import { maxYamlLength } from "../keys/yaml-value.ts";
 import { readablePrefixes } from "../rbac/readable-roots.ts";
-import type { ConfigDetail, ConfigDiff, ConfigList, ConfigRow, ReleaseRow, ReleaseValues } from "../shared/configs.ts";
+import type {
+  ConfigDetail,
+  ConfigDiff,
+  ConfigList,
+  ConfigRow,
+  Preview,
+  ReleaseRow,
+  ReleaseValues,
+} from "../shared/configs.ts";
 
 const timeout = "10s";
 /** How long a request waits for the instances to accept a change. It continues if the browser disconnects. */
@@ -37,6 +46,7 @@ const previewSchema = named.extend({
 });
 const publishSchema = previewSchema.extend({
   create: z.boolean().default(false),
+  mayShareWithPlainKeys: z.boolean().default(false),
   message: z.string(),
   canary: z
     .union([
@@ -96,23 +106,22 @@ export const configRoutes: readonly Route[] = [
     method: "POST",
     path: "/configs/preview",
     // A preview changes nothing, but is a write route so that a read-only console never parses documents.
-    async write(context): Promise<ConfigDiff> {
-      const { name, text, baseVersion: from, plainText } = validate(previewSchema, context.body);
-      return (await openToWrite(context, name)).diff(await parse(text), {
-        from,
-        plainText,
-        timeout,
-        signal: context.signal,
-      });
+    async write(context): Promise<Preview> {
+      const { client, body, signal } = context;
+      const { name, text, baseVersion: from, plainText } = validate(previewSchema, body);
+      const { releases, isNew } = await openToWrite(context, name);
+      const diff = await releases.diff(await parse(text), { from, plainText, timeout, signal });
+      return { ...diff, sharedPrefix: isNew ? await findSharedPrefix(client, name, signal) : undefined };
     },
   },
   {
     method: "POST",
     path: "/configs/publish",
     async write(context) {
-      const { name, text, ...options } = validate(publishSchema, context.body);
+      const { name, text, mayShareWithPlainKeys, ...options } = validate(publishSchema, context.body);
       const values = await parse(text);
-      const releases = await openToWrite(context, name);
+      const { releases, isNew } = await openToWrite(context, name);
+      if (isNew && options.create && !mayShareWithPlainKeys) await checkOwnPrefix(context, name);
       const wait = { wait: true, autoPromote: false, timeout: rolloutTimeout } as const;
       return unlessRolledBack(await releases.publish(values, { ...options, ...wait }));
     },
@@ -122,7 +131,7 @@ export const configRoutes: readonly Route[] = [
     path: "/configs/promote",
     async write(context) {
       const { name, ...options } = validate(named.extend({ version }), context.body);
-      const releases = await openToWrite(context, name);
+      const { releases } = await openToWrite(context, name);
       return unlessRolledBack(await releases.promote({ ...options, wait: true, timeout: rolloutTimeout }));
     },
   },
@@ -137,7 +146,7 @@ export const configRoutes: readonly Route[] = [
         restoreSecrets: secrets === "restore" ? ["*"] : [],
       };
       const options = { version: baseVersion, ...target, ...decision, message: message || undefined };
-      const releases = await openToWrite(context, name);
+      const { releases } = await openToWrite(context, name);
       return unlessRejected(await releases.rollback({ ...options, wait: true, timeout: rolloutTimeout }));
     },
   },
@@ -161,13 +170,17 @@ const open = ({ client, user }: RequestContext, name: string): ConfigReleases =>
  * A rollout continues without the browser, so it cannot take the request's signal. This read waits for the cluster in its
  * place. Otherwise a write would go out when an outage ends, long after the user has left.
  */
-async function openToWrite(context: RequestContext, name: string): Promise<ConfigReleases> {
+async function openToWrite(
+  context: RequestContext,
+  name: string,
+): Promise<{ readonly releases: ConfigReleases; readonly isNew: boolean }> {
   const { client, signal } = context;
   const releases = open(context, name);
   const [newest] = await releases.history({ limit: 1, timeout, signal });
-  if (newest === undefined) await checkNewName(client, name, signal);
+  const isNew = newest === undefined;
+  if (isNew) await checkNewName(client, name, signal);
   signal.throwIfAborted();
-  return releases;
+  return { releases, isNew };
 }
 
 /** An application that reads plain keys, or the registry, would take the records of the releases for its own. */
@@ -180,6 +193,14 @@ async function checkNewName(client: Client, name: string, signal: AbortSignal): 
   }
   const key = await findForeignKey(client, name, { timeout, signal });
   if (key !== undefined) throw refusal(`its records would be mixed with plain keys, such as ${key.slice(0, 200)}`);
+}
+
+/** Plain keys may have been written since the preview. */
+async function checkOwnPrefix({ client, signal }: RequestContext, name: string): Promise<void> {
+  const shared = await findSharedPrefix(client, name, signal);
+  if (shared === undefined) return;
+  const remedy = "go back, and review the changes again";
+  throw new ApiError("CONFLICT", `failed to create ${name}: ${shared.prefix} may hold plain keys; ${remedy}`);
 }
 
 const readQuery = <T>({ query }: RequestContext, schema: z.ZodType<T>): T =>

@@ -63,6 +63,19 @@ export interface ConfigDiff {
   readonly warnings?: readonly ConfigIssueRow[] | undefined;
 }
 
+/** The top-level prefix of a new configuration, which may also hold plain keys. */
+export interface SharedPrefix {
+  readonly prefix: string;
+  /** One of those keys. Absent if the console could not check the whole prefix. */
+  readonly key?: string;
+}
+
+/** Response of `POST /configs/preview`. */
+export interface Preview extends ConfigDiff {
+  /** Present if the user must confirm the name. */
+  readonly sharedPrefix?: SharedPrefix | undefined;
+}
+
 export interface ConfigIssueRow {
   readonly path: string;
   readonly message: string;
@@ -87,6 +100,8 @@ export type CanaryRequest =
 export interface PublishRequest extends PreviewRequest {
   /** Whether a configuration that does not exist is created. */
   readonly create: boolean;
+  /** The user has accepted the `sharedPrefix` of the preview. */
+  readonly mayShareWithPlainKeys: boolean;
   readonly message: string;
   readonly canary?: CanaryRequest | undefined;
 }

@@ -113,6 +113,19 @@ test("dialogs keep their input, and do only what they show", async (t) => {
     }
   });
 
+  await t.test("a new configuration beside plain keys needs a confirmation", async () => {
+    const page = pageAt("configs");
+    await page.getByRole("dialog").getByLabel("Name").fill("payroll/settings");
+    await review(page, "a: 1");
+    await page.getByText("payroll/ holds plain keys, such as payroll/salary.").waitFor();
+    await press(page, "Publish");
+    await page.locator("input[type=checkbox]:user-invalid").waitFor();
+    assert.deepEqual(await client.kv.keys({ prefix: "payroll/settings" }), []);
+    await page.getByLabel("Store the internal records under payroll/ anyway").check();
+    await press(page, "Publish");
+    await page.getByRole("region", { name: "Values of version 1" }).waitFor();
+  });
+
   await t.test("granting Read keeps Write", async () => {
     const page = pageAt("rbac");
     await client.auth.roles.grantPermission("ann", "write", { prefix: "app/" });

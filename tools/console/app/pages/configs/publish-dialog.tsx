@@ -4,9 +4,10 @@ import { useState } from "preact/hooks";
 import type {
   CanaryRequest,
   ConfigDetail,
-  ConfigDiff,
+  Preview,
   PreviewRequest,
   PublishRequest,
+  SharedPrefix,
 } from "../../../shared/configs.ts";
 import { get, post } from "../../lib/api.ts";
 import { texts } from "../../lib/language.ts";
@@ -37,6 +38,12 @@ const text = texts({
       labels: "Labels as name=value, separated by commas",
     },
     rebased: (version: number) => `The stable version is ${version} now. These changes replace its values.`,
+    shared: (prefix: string, key: string) => `${prefix} holds plain keys, such as ${key}.`,
+    unchecked: (prefix: string) => `${prefix} may hold plain keys: the console could not check all of it.`,
+    sharedEffect:
+      "An application that reads this prefix would also receive the internal records of the releases. " +
+      "To avoid that, go back and choose a name under another prefix.",
+    sharedAccept: (prefix: string) => `Store the internal records under ${prefix} anyway`,
     publish: "Publish",
     back: "Back",
     done: "Published",
@@ -54,6 +61,10 @@ const text = texts({
     audiences: { all: "所有实例", percent: "按比例灰度", instances: "按实例", labels: "按标签" },
     selectors: { percent: "实例百分比", instances: "实例 ID，以逗号分隔", labels: "标签（name=value），以逗号分隔" },
     rebased: (version) => `当前的稳定版本是 ${version}。以下变更将替换它的值。`,
+    shared: (prefix, key) => `${prefix} 下存在普通键，例如 ${key}。`,
+    unchecked: (prefix) => `${prefix} 下可能存在普通键：控制台未能检查全部内容。`,
+    sharedEffect: "读取此前缀的应用也会收到各版本的内部记录。如需避免，请返回并选择其他前缀下的名称。",
+    sharedAccept: (prefix) => `仍将内部记录存储在 ${prefix} 下`,
     publish: "发布",
     back: "返回",
     done: "已发布",
@@ -104,7 +115,7 @@ export function PublishDialog({ name: fixedName, baseVersion, onClose, onPublish
   const base = useValues(name, baseVersion);
   const [edited, setEdited] = useState<string>();
   const [plainText, setPlainText] = useState("");
-  const [reviewed, setReviewed] = useState<{ readonly request: PreviewRequest; readonly diff: ConfigDiff }>();
+  const [reviewed, setReviewed] = useState<{ readonly request: PreviewRequest; readonly diff: Preview }>();
   const [delivery, setDelivery] = useState(toAll);
   const { error, run } = useMutation();
   const values = edited ?? (baseVersion === 0 ? "" : base.value?.text);
@@ -120,7 +131,7 @@ export function PublishDialog({ name: fixedName, baseVersion, onClose, onPublish
         baseVersion: stable?.version ?? 0,
         plainText: splitList(plainText),
       };
-      setReviewed({ request, diff: await post<ConfigDiff>("/configs/preview", request, { signal }) });
+      setReviewed({ request, diff: await post<Preview>("/configs/preview", request, { signal }) });
     });
   };
   return (
@@ -180,9 +191,24 @@ export function PublishDialog({ name: fixedName, baseVersion, onClose, onPublish
   );
 }
 
+function SharedPrefixWarning({ shared: { prefix, key } }: { readonly shared: SharedPrefix }): JSX.Element {
+  const t = text();
+  return (
+    <>
+      <Notice level="warning">
+        {key === undefined ? t.unchecked(prefix) : t.shared(prefix, key)} {t.sharedEffect}
+      </Notice>
+      <label class="check">
+        <input type="checkbox" required />
+        {t.sharedAccept(prefix)}
+      </label>
+    </>
+  );
+}
+
 interface ReviewProps {
   readonly request: PreviewRequest;
-  readonly diff: ConfigDiff;
+  readonly diff: Preview;
   readonly create: boolean;
   /** Whether the stable version has changed since the dialog opened. */
   readonly isRebased: boolean;
@@ -200,7 +226,9 @@ function Review(props: ReviewProps): JSX.Element {
   const t = text();
   const publish = async (event: TargetedSubmitEvent<HTMLFormElement>): Promise<void> => {
     event.preventDefault();
-    const body: PublishRequest = { ...request, create, message, canary: toCanary(delivery) };
+    // The form cannot be submitted without the confirmation.
+    const mayShareWithPlainKeys = diff.sharedPrefix !== undefined;
+    const body: PublishRequest = { ...request, create, mayShareWithPlainKeys, message, canary: toCanary(delivery) };
     if (!(await send("/configs/publish", body))) return;
     toast(t.done);
     onPublished(request.name);
@@ -209,6 +237,7 @@ function Review(props: ReviewProps): JSX.Element {
   return (
     <form class="stack" onSubmit={(event) => void publish(event)}>
       {isRebased && <Notice level="warning">{t.rebased(request.baseVersion)}</Notice>}
+      {diff.sharedPrefix !== undefined && <SharedPrefixWarning shared={diff.sharedPrefix} />}
       <Issues diff={diff} />
       <Differences diff={diff} />
       {canPublish && (
