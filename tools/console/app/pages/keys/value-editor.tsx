@@ -5,6 +5,7 @@ import type { Conflict, PutRequest, PutResponse, StoredKey } from "../../../shar
 import { post, type RequestError } from "../../lib/api.ts";
 import { formatJson, parseJson } from "../../lib/json-tree.ts";
 import { texts } from "../../lib/language.ts";
+import { useMutation } from "../../lib/use-mutation.ts";
 import { DiffView } from "../../ui/diff-view.tsx";
 import { Notice } from "../../ui/notice.tsx";
 import { toast } from "../../ui/toasts.tsx";
@@ -75,7 +76,7 @@ export function ValueEditor({ stored, latest, onSaved, onCancel }: ValueEditorPr
   const draft = useRef<Draft>(drafts.get(id) ?? newDraft(stored));
   const field = useRef<HTMLTextAreaElement>(null);
   const [step, setStep] = useState<Step>("typing");
-  const [isBusy, setBusy] = useState(false);
+  const { isBusy, run } = useMutation();
   const [problem, setProblem] = useState<string>();
   const [conflict, setConflict] = useState<Conflict>();
   const { base, kind } = draft.current;
@@ -98,13 +99,12 @@ export function ValueEditor({ stored, latest, onSaved, onCancel }: ValueEditorPr
     if (fromEditable(draft.current.text, kind) === undefined) setProblem(text().badHex);
     else setStep("reviewing");
   };
-  const save = async (): Promise<void> => {
-    setBusy(true);
+  const save = async (signal: AbortSignal): Promise<void> => {
     setProblem(undefined);
     const value = fromEditable(draft.current.text, kind)!;
     const request: PutRequest = { key: id, value, revision: base.modRevision };
     try {
-      await post<PutResponse>("/keys/put", request);
+      await post<PutResponse>("/keys/put", request, { signal });
       drafts.delete(id);
       toast(text().saved);
       onSaved();
@@ -113,8 +113,6 @@ export function ValueEditor({ stored, latest, onSaved, onCancel }: ValueEditorPr
       if (code === "CONFLICT") setConflict(details as Conflict);
       // The login dialog handles an expired session.
       else if (code !== "LOGIN_REQUIRED") setProblem(text().saveFailed(message));
-    } finally {
-      setBusy(false);
     }
   };
   const resumeEditing = (next: Draft): void => {
@@ -132,7 +130,7 @@ export function ValueEditor({ stored, latest, onSaved, onCancel }: ValueEditorPr
     return <ConflictView conflict={conflict} draft={draft.current} onResume={resumeEditing} />;
   if (step === "reviewing") {
     const onBack = (): void => setStep("typing");
-    return <Review draft={draft.current} problem={problem} isBusy={isBusy} onSave={save} onBack={onBack} />;
+    return <Review draft={draft.current} problem={problem} isBusy={isBusy} onSave={() => run(save)} onBack={onBack} />;
   }
   const isText = kind.encoding === "utf-8";
   return (
@@ -203,7 +201,7 @@ function Review(props: {
   draft: Draft;
   problem: string | undefined;
   isBusy: boolean;
-  onSave(): Promise<void>;
+  onSave(): Promise<boolean>;
   onBack(): void;
 }): JSX.Element {
   const { draft, problem, isBusy, onSave, onBack } = props;

@@ -1,8 +1,8 @@
 import type { JSX } from "preact";
-import { useState } from "preact/hooks";
 import type { DrainResponse, InstanceRequest } from "../../../shared/services.ts";
 import { post } from "../../lib/api.ts";
 import { texts } from "../../lib/language.ts";
+import { useMutation } from "../../lib/use-mutation.ts";
 import { toast } from "../../ui/toasts.tsx";
 
 const text = texts({
@@ -28,22 +28,23 @@ export interface ResumeButtonProps {
 
 /** Button that re-registers a drained instance. */
 export function ResumeButton({ service, instance }: ResumeButtonProps): JSX.Element {
-  const [isBusy, setBusy] = useState(false);
+  const { isBusy, run } = useMutation();
   const { key, address, instanceId } = instance;
-  const resume = async (): Promise<void> => {
-    setBusy(true);
+  const resume = async (signal: AbortSignal): Promise<void> => {
     const shown = address.slice(0, 100);
     try {
-      const { result } = await post<DrainResponse>("/instances/resume", { service, key, address, instanceId });
+      const { result } = await post<DrainResponse>(
+        "/instances/resume",
+        { service, key, address, instanceId },
+        { signal },
+      );
       toast(result === "done" ? text().done(shown) : text().unconfirmed(shown));
     } catch (reason) {
-      toast(reason instanceof Error ? reason.message : String(reason));
-    } finally {
-      setBusy(false);
+      if (!signal.aborted) toast(reason instanceof Error ? reason.message : String(reason));
     }
   };
   return (
-    <button type="button" aria-label={text().resumeOf(address)} disabled={isBusy} onClick={() => void resume()}>
+    <button type="button" aria-label={text().resumeOf(address)} disabled={isBusy} onClick={() => void run(resume)}>
       {text().resume}
     </button>
   );
