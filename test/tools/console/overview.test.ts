@@ -164,9 +164,9 @@ test("health history is bounded", async () => {
   for (let second = 0; second < 7_200; second++) {
     record.add({ ...report, leaderId: second % 2 === 0 ? report.leaderId : undefined }, second * 1000);
   }
-  const { timeline, leaderChanges } = record.snapshot(7_200_000);
+  const { timeline, leaderChanges, omittedLeaderChanges } = record.snapshot(7_200_000);
   assert.equal(timeline.agesMs.length, 61);
-  assert.equal(leaderChanges.length, 20);
+  assert.deepEqual([leaderChanges.length, omittedLeaderChanges], [20, 7_179]);
 });
 
 test("the slow disk warning clears once recent fsyncs are fast", async () => {
@@ -212,7 +212,10 @@ test("with auth enabled, the overview requires a login", async () => {
 
 test("switches to the caller's credentials when the cluster refuses those of the monitor", async () => {
   await using server = await quorateTarget().start();
-  await using client = await connect({ endpoints: server.endpoint, credentials: { username: "root", password: "secret" } });
+  await using client = await connect({
+    endpoints: server.endpoint,
+    credentials: { username: "root", password: "secret" },
+  });
   await using shown = await startConsole({ endpoints: server.endpoint });
   const logIn = async (name: string) => (await callApi(shown, "/login", { body: { name, password: "secret" } })).cookie;
   const expectCurrent = async (cookie: string | undefined): Promise<void> => {

@@ -160,10 +160,21 @@ test("gives no reason for a removal that looks the same after a crash and after 
   await using _successor = await registry.register({ service: "s", address: "b:1" });
   const { key, address, instanceId } = (await waitForLine<ServiceUpdate>(server, "/services/s")).instances[0]!;
   await callApi(server, "/instances/drain", { body: { service: "s", key, address, instanceId } });
-  const after = await waitForLine<ServiceUpdate>(server, "/services/s", (line) => line.instances[0]?.health === "drained");
+  const after = await waitForLine<ServiceUpdate>(
+    server,
+    "/services/s",
+    (line) => line.instances[0]?.health === "drained",
+  );
   assert.deepEqual(after.departures, []);
   await drained.close();
   await replaced.close();
-  const { departures } = await waitForLine<ServiceUpdate>(server, "/services/s", (line) => line.departures.length === 2);
-  assert.deepEqual(departures.map(({ address, how }) => `${address} ${how}`), ["b:1 unknown", "a:1 unknown"]);
+  const { departures } = await waitForLine<ServiceUpdate>(
+    server,
+    "/services/s",
+    (line) => line.departures.length === 2,
+  );
+  assert.deepEqual(
+    departures.map(({ address, how }) => `${address} ${how}`),
+    ["b:1 unknown", "a:1 unknown"],
+  );
 });

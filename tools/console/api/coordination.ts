@@ -61,6 +61,7 @@ export const coordinationRoutes: readonly Route[] = [
       const name = params["name"]!;
       const lines = await view.scan(name, signal);
       const describe = (contender: Contender): ContenderInfo => toContenderInfo(view, name, contender, clock);
+      const { earlier, omitted } = view.previousHoldersOf(name);
       return {
         lines: lines.map(({ use, permits, holders, waiters }) => ({
           kind: use,
@@ -69,10 +70,11 @@ export const coordinationRoutes: readonly Route[] = [
           waiters: waiters.slice(0, maxContenders).map(describe),
           omitted: Math.max(0, holders.length - maxContenders) + Math.max(0, waiters.length - maxContenders),
         })),
-        earlier: view.previousHoldersOf(name).map(({ contender, goneAtMs }) => ({
+        earlier: earlier.map(({ contender, goneAtMs }) => ({
           contender: describe(contender),
           goneMs: clock.nowMs() - goneAtMs,
         })),
+        omittedEarlier: omitted,
         watchedMs: clock.nowMs() - view.sinceMs,
       };
     },

@@ -35,7 +35,6 @@ import { translateAll } from "./explanations.ts";
 /** Maximum number of services per stream. Clients narrow a longer list with the `prefix` parameter. */
 const maxServices = 5_000;
 const maxInstances = 500;
-const maxShares = 4;
 const maxMetadataLength = 32_768;
 /** Versions, zones and tags are truncated to this length for display in tables. */
 const maxWordLength = 80;
@@ -222,6 +221,7 @@ function shownInstances(instances: readonly LeasedInstance[]): readonly LeasedIn
 function toInstanceRow(instance: LeasedInstance, wallMs: number): InstanceRow {
   const { key, address, metadata, zone, weight, registeredAt, leaseId, remainingMs, ttlMs, revision } = instance;
   const text = JSON.stringify(metadata ?? null);
+  const tags = tagsOf(metadata);
   return {
     key,
     instanceId: instance.registrationId,
@@ -238,7 +238,8 @@ function toInstanceRow(instance: LeasedInstance, wallMs: number): InstanceRow {
     weight,
     version: versionOf(metadata),
     zone: truncate(zone),
-    tags: tagsOf(metadata),
+    tags: tags.slice(0, maxTags).map((tag) => truncate(tag)!),
+    omittedTags: Math.max(0, tags.length - maxTags),
     metadata: text.slice(0, maxMetadataLength),
     isMetadataTruncated: text.length > maxMetadataLength,
     revision: revision.toString(),
@@ -263,11 +264,7 @@ function versionOf(metadata: unknown): string | undefined {
 
 function tagsOf(metadata: unknown): readonly string[] {
   const { tags } = fieldsOf(metadata);
-  if (!Array.isArray(tags)) return [];
-  return tags
-    .filter((tag) => typeof tag === "string")
-    .slice(0, maxTags)
-    .map((tag) => truncate(tag)!);
+  return Array.isArray(tags) ? tags.filter((tag) => typeof tag === "string") : [];
 }
 
 function sharesOf(names: readonly (string | undefined)[]): readonly Share[] {
@@ -275,8 +272,7 @@ function sharesOf(names: readonly (string | undefined)[]): readonly Share[] {
   for (const name of names) if (name !== undefined) counts.set(name, (counts.get(name) ?? 0) + 1);
   return [...counts]
     .map(([name, count]) => ({ name, count }))
-    .sort((a, b) => b.count - a.count || (a.name < b.name ? -1 : 1))
-    .slice(0, maxShares);
+    .sort((a, b) => b.count - a.count || (a.name < b.name ? -1 : 1));
 }
 
 /** Adds the user's readable prefixes to a permission error, so that the UI can link to them. */

@@ -19,6 +19,7 @@ export class HealthRecord {
   readonly #retentionMs: number;
   #points: readonly Point[] = [];
   #changes: readonly Change[] = [];
+  #changeCount = 0;
   #reports: readonly { readonly report: ClusterReport; readonly atMs: number }[] = [];
   /** Time at which each unreachable member first failed to respond, by member ID. */
   #unreachableSince: ReadonlyMap<string, number> = new Map();
@@ -54,6 +55,7 @@ export class HealthRecord {
     if (!isFirst && before.leaderId !== report.leaderId) {
       const change = { atMs, from: nameOf(before, before.leaderId), to: nameOf(report, report.leaderId) };
       this.#changes = [change, ...this.#changes].slice(0, maxChanges);
+      this.#changeCount += 1;
     }
     const unreachable = report.members.filter(isUnreachable);
     const sinceMs = isFirst ? Number.NEGATIVE_INFINITY : atMs;
@@ -73,6 +75,7 @@ export class HealthRecord {
         ageMs: Math.round(nowMs - changedAtMs),
         ...change,
       })),
+      omittedLeaderChanges: this.#changeCount - this.#changes.length,
       timeline: showPoints(this.#points, nowMs),
       backups: backupsOf(report),
     };

@@ -28,6 +28,8 @@ interface Known {
   readonly atMs: number;
   readonly observations: Map<string, Observation>;
   readonly earlier: SeenHolder[];
+  /** The number of previous holders that were dropped from `earlier`. */
+  readonly omitted: number;
 }
 
 const maxEarlier = 20;
@@ -71,8 +73,8 @@ export class LockView implements PooledView {
   }
 
   /** Returns the previous holders of a name, most recent first. */
-  previousHoldersOf(name: string): readonly SeenHolder[] {
-    return this.#known.get(name)?.earlier ?? [];
+  previousHoldersOf(name: string): Pick<Known, "earlier" | "omitted"> {
+    return this.#known.get(name) ?? { earlier: [], omitted: 0 };
   }
 
   async close(): Promise<void> {
@@ -110,10 +112,11 @@ export class LockView implements PooledView {
     }
     const gone = [...(before?.observations ?? [])].filter(([id, { isHolder }]) => isHolder && !observations.has(id));
     const left = gone.map(([, { contender }]): SeenHolder => ({ contender, goneAtMs: nowMs }));
-    const earlier = [...left.reverse(), ...(before?.earlier ?? [])].slice(0, maxEarlier);
+    const earlier = [...left.reverse(), ...(before?.earlier ?? [])];
+    const omitted = (before?.omitted ?? 0) + earlier.splice(maxEarlier).length;
     // Reinsert the name so that the map stays in LRU order.
     this.#known.delete(name);
-    if (observations.size + earlier.length > 0) this.#known.set(name, { atMs: nowMs, observations, earlier });
+    if (observations.size + earlier.length > 0) this.#known.set(name, { atMs: nowMs, observations, earlier, omitted });
     if (this.#known.size > maxNames) this.#known.delete(this.#known.keys().next().value!);
   }
 }

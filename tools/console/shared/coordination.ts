@@ -129,6 +129,8 @@ export interface LockDetail {
   readonly lines: readonly LockQueue[];
   /** Previous holders that the console observed, most recent first. */
   readonly earlier: readonly PreviousHolder[];
+  /** Number of older ones that the console has forgotten. */
+  readonly omittedEarlier: number;
   /** How long the console has been observing locks. */
   readonly watchedMs: number;
 }

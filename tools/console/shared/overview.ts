@@ -15,6 +15,8 @@ export interface Overview {
   readonly members: readonly OverviewMember[];
   /** Newest first. */
   readonly leaderChanges: readonly LeaderChange[];
+  /** Number of older ones that the console has forgotten. */
+  readonly omittedLeaderChanges: number;
   readonly timeline: Timeline;
   /** Absent if no member that reports metrics has a backup location. */
   readonly backups?: BackupState | undefined;

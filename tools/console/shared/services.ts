@@ -17,7 +17,7 @@ export interface ServiceRow {
   readonly drained: number;
   /** An instance has probes, but no health checker runs for the service. */
   readonly isCheckerMissing: boolean;
-  /** The most common versions, in descending order of instance count. */
+  /** All versions, so that a search finds each one, in descending order of instance count. */
   readonly versions: readonly Share[];
   readonly zones: readonly Share[];
   /** Time since the last known change. */
@@ -89,6 +89,7 @@ export interface InstanceRow {
   readonly version?: string | undefined;
   readonly zone?: string | undefined;
   readonly tags: readonly string[];
+  readonly omittedTags: number;
   /** JSON-encoded metadata. */
   readonly metadata: string;
   /** True if `metadata` was truncated. */

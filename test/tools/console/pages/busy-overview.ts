@@ -30,6 +30,7 @@ export function overviewAt(refresh: number): Overview {
     findings:
       refresh % 2 === 0 ? [] : [{ code: "x", level: "warning", text: `Refresh ${refresh}`, advice: "type this" }],
     members,
+    omittedLeaderChanges: 1,
     leaderChanges: entries.slice(0, 20).map((entry) => ({ ageMs: entry * 1_000, from: "m1", to: "m2" })),
     timeline: {
       agesMs: entries.map((_, index) => (119 - index) * pollIntervalMs),

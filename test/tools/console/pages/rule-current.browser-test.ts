@@ -1,6 +1,6 @@
 // A page is current, or says that it is not, and recovers by itself.
 import { test } from "node:test";
-import { Queue } from "../../../../recipes/index.ts";
+import { Queue, Registry } from "../../../../recipes/index.ts";
 import { contentOf, openEveryPage, type Tab } from "./every-page.ts";
 
 /** The overview stays current during an outage, and shows it. */
@@ -21,6 +21,25 @@ test("every page follows the cluster, reports an outage and recovers", async (t)
     await pageAt("keys?prefix").getByRole("treeitem", { name: "bonus" }).waitFor();
     await pageAt("keys?prefix").getByText("3 keys").waitFor();
     await client.kv.delete("payroll/bonus");
+  });
+
+  await t.test("the explanation of a service follows its instances", async () => {
+    const story = pageAt("services/").locator(".story");
+    const registration = await new Registry(client).register({ service: "payroll", address: "10.9.8.6:80" });
+    await story.getByText("Instances that receive traffic: 2.").waitFor();
+    await registration.close();
+    await story.getByText("Instances that receive traffic: 1.").waitFor();
+  });
+
+  await t.test("a search shows its age, and Refresh repeats it", async () => {
+    const page = pageAt("keys?prefix");
+    await page.getByRole("searchbox").fill("payroll/s");
+    await page.getByText(/Searched \d+ sec.* ago/).waitFor();
+    await client.kv.put("payroll/stamp", "1");
+    await page.getByRole("button", { name: "Refresh" }).click();
+    await page.getByRole("treeitem", { name: "payroll/stamp" }).waitFor();
+    await client.kv.delete("payroll/stamp");
+    await page.getByRole("searchbox").clear();
   });
 
   await t.test("the expiry of a key counts down", async () => {

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { z } from "zod";
-import { clusterSource, connectService, loadConfig } from "../../../../recipes/index.ts";
+import { clusterSource, connectService, loadConfig, Registry, Semaphore } from "../../../../recipes/index.ts";
 import { logIn, openEveryPage, password, quietLogger } from "./every-page.ts";
 
 test("every page says what it leaves out, and leads to the rest", async (t) => {
@@ -30,6 +30,30 @@ test("every page says what it leaves out, and leads to the rest", async (t) => {
     await page.getByRole("dialog").getByRole("button", { name: "Restore" }).click();
     await page.getByText("Restored").waitFor();
     assert.equal((await client.kv.get("lost"))?.value, "found");
+  });
+
+  await t.test("lists of versions, zones and tags say how many they omit", async () => {
+    const tags = Array.from({ length: 15 }, (_, index) => `tag-${index}`);
+    for (let index = 1; index <= 6; index++) {
+      const metadata = { version: `v${index}`, tags };
+      await new Registry(client).register({ service: "mixed", address: `a:${index}`, zone: `z${index}`, metadata });
+    }
+    await page.goto(`${url}services`);
+    await page.getByRole("searchbox").fill("v6");
+    await page.getByRole("row", { name: /^mixed .*v4 .*and 2 more z1 .*and 2 more/ }).waitFor();
+    await page.getByRole("link", { name: "mixed" }).click();
+    await page.getByRole("row", { name: /^a:1 .*tag-11 and 3 more/ }).waitFor();
+    await page.getByText("and 2 more").waitFor();
+  });
+
+  await t.test("the list of previous holders says how many it omits", async () => {
+    const permits = new Semaphore(client, "limits/busy", { permits: 22 });
+    const held = [];
+    for (let count = 0; count < 22; count++) held.push(await permits.acquire());
+    await page.goto(`${url}coordination/limits/busy`);
+    await page.getByText("22 of 22 permits in use").waitFor();
+    for (const permit of held) await permit.release();
+    await page.getByRole("region", { name: "Previous holders" }).getByText("2 more are not shown.").waitFor();
   });
 
   await t.test("a limited user is told so on every page", async () => {
@@ -65,6 +89,7 @@ test("every page says what it leaves out, and leads to the rest", async (t) => {
     await page.getByRole("textbox", { name: "New value" }).fill("many");
     await page.getByRole("button", { name: "Review changes" }).click();
     await page.getByRole("button", { name: "Save" }).click();
+    await page.getByText("Saved. If a service rejects the value").waitFor();
     for (const one of [page, site.pageAt("configs")])
       await one.getByRole("alert").getByText("config/shop/limit").first().waitFor();
   });

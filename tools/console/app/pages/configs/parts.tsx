@@ -16,6 +16,7 @@ const text = texts({
     before: "Before",
     after: "After",
     more: (n: string) => `${n} more changes are not shown.`,
+    moreIssues: (n: string) => `${n} more are not shown.`,
     rejected: "These values would be rejected:",
     ignored: "The applications may ignore these values:",
   },
@@ -26,6 +27,7 @@ const text = texts({
     before: "变更前",
     after: "变更后",
     more: (n) => `另有 ${n} 项变更未显示。`,
+    moreIssues: (n) => `另有 ${n} 项未显示。`,
     rejected: "这些值会被拒绝：",
     ignored: "应用可能会忽略这些值：",
   },
@@ -102,6 +104,7 @@ function IssueList({ level, title, issues }: IssueListProps): JSX.Element | null
             {source !== undefined && ` (${source})`}
           </li>
         ))}
+        {issues.length > maxRows && <li>{text().moreIssues(count(issues.length - maxRows))}</li>}
       </ul>
     </Notice>
   );

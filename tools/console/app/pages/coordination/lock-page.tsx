@@ -218,6 +218,7 @@ function Earlier({
           { title: t.token, isMinor: true, isNumber: true, cell: ({ contender }) => contender.token },
         ]}
       />
+      {detail.omittedEarlier > 0 && <PartialNotice>{t.more(count(detail.omittedEarlier))}</PartialNotice>}
     </Section>
   );
 }

@@ -1,7 +1,9 @@
 import type { JSX } from "preact";
 import type { LeaderChange } from "../../../shared/overview.ts";
 import { texts } from "../../lib/language.ts";
+import { count } from "../../lib/number.ts";
 import { ago, duration } from "../../lib/time.ts";
+import { PartialNotice } from "../../ui/notice.tsx";
 import { Section } from "../../ui/page.tsx";
 
 const text = texts({
@@ -9,6 +11,7 @@ const text = texts({
     title: "Leader changes",
     none: (age: string) => `No changes since monitoring started ${age} ago.`,
     some: (age: string) => `Changes since monitoring started ${age} ago.`,
+    more: (n: string) => `Earlier changes that are not shown: ${n}`,
     took: (from: string, to: string) => `Leader changed from ${from} to ${to}`,
     came: (to: string) => `${to} became leader`,
     lost: (from: string) => `${from} lost leadership; no leader elected`,
@@ -17,6 +20,7 @@ const text = texts({
     title: "领导者变更",
     none: (age) => `自 ${age}前开始监控以来没有变更。`,
     some: (age) => `自 ${age}前开始监控以来的变更。`,
+    more: (n) => `另有 ${n} 次更早的变更未显示。`,
     took: (from, to) => `领导者从 ${from} 变更为 ${to}`,
     came: (to) => `${to} 成为领导者`,
     lost: (from) => `${from} 失去领导权，尚未选出新的领导者`,
@@ -25,10 +29,11 @@ const text = texts({
 
 export interface LeaderChangesProps {
   readonly changes: readonly LeaderChange[];
+  readonly omitted: number;
   readonly watchedMs: number;
 }
 
-export function LeaderChanges({ changes, watchedMs }: LeaderChangesProps): JSX.Element {
+export function LeaderChanges({ changes, omitted, watchedMs }: LeaderChangesProps): JSX.Element {
   const watched = duration(watchedMs);
   return (
     <Section title={text().title}>
@@ -42,6 +47,7 @@ export function LeaderChanges({ changes, watchedMs }: LeaderChangesProps): JSX.E
           ))}
         </ul>
       )}
+      {omitted > 0 && <PartialNotice>{text().more(count(omitted))}</PartialNotice>}
     </Section>
   );
 }

@@ -67,7 +67,11 @@ export function OverviewPage(): JSX.Element {
           <Figures overview={value} />
           <Trends timeline={value.timeline} members={value.members} />
           <Members members={value.members} />
-          <LeaderChanges changes={value.leaderChanges} watchedMs={value.watchedMs} />
+          <LeaderChanges
+            changes={value.leaderChanges}
+            omitted={value.omittedLeaderChanges}
+            watchedMs={value.watchedMs}
+          />
         </>
       )}
     </Page>

@@ -12,6 +12,7 @@ import { type Column, DataTable } from "../../ui/data-table.tsx";
 import { EmptyState } from "../../ui/empty-state.tsx";
 import { Explained } from "../../ui/explained.tsx";
 import { Meter } from "../../ui/meter.tsx";
+import { MoreBadge } from "../../ui/more-badge.tsx";
 import { type Level, Notice, PartialNotice, Progress } from "../../ui/notice.tsx";
 import { Badge, Breadcrumb, Page, Section, Stat, Stats } from "../../ui/page.tsx";
 import { TruncatedText } from "../../ui/truncated-text.tsx";
@@ -270,6 +271,7 @@ function Place({ instance, onOpen }: { readonly instance: InstanceRow; readonly 
               <TruncatedText>{tag}</TruncatedText>
             </Badge>
           ))}
+          <MoreBadge omitted={instance.omittedTags} />
         </span>
       )}
     </>
