@@ -1,5 +1,6 @@
 import { abuseMutants } from "./abuse.ts";
 import { appMutants } from "./apps.ts";
+import { consoleMutants } from "./console.ts";
 import { discoveryMutants } from "./discovery.ts";
 import { copyMutants, membershipMutants } from "./membership.ts";
 import type { Mutant } from "./mutant.ts";
@@ -21,6 +22,7 @@ import { watchMutants } from "./watch.ts";
 export const allMutants: readonly Mutant[] = [
   ...abuseMutants,
   ...appMutants,
+  ...consoleMutants,
   ...walMutants,
   ...discoveryMutants,
   ...membershipMutants,

@@ -12,6 +12,8 @@ export interface RequestOptions {
   /** If present, the request is a POST with this JSON body. */
   readonly body?: unknown;
   readonly cookie?: string | undefined;
+  /** The user whose data the calling page shows. */
+  readonly pageUser?: string;
 }
 
 export async function callApi<T>(
@@ -19,9 +21,13 @@ export async function callApi<T>(
   path: string,
   options: RequestOptions = {},
 ): Promise<ApiResponse<T>> {
-  const { body, cookie } = options;
+  const { body, cookie, pageUser } = options;
   const response = await fetch(new URL(`api${path}`, url), {
-    headers: { "quorate-console": "page", ...(cookie === undefined ? {} : { cookie }) },
+    headers: {
+      "quorate-console": "page",
+      ...(cookie === undefined ? {} : { cookie }),
+      ...(pageUser === undefined ? {} : { "quorate-console-user": pageUser }),
+    },
     ...(body === undefined ? {} : { method: "POST", body: JSON.stringify(body) }),
   });
   return {

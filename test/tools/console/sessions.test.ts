@@ -9,6 +9,7 @@ import { startTestServer, type TestServer } from "../../../server/testing/index.
 import { Authenticator } from "../../../tools/console/auth.ts";
 import { ApiError } from "../../../tools/console/http/api-error.ts";
 import { SessionStore } from "../../../tools/console/sessions.ts";
+import type { ErrorResponse } from "../../../tools/console/shared/session.ts";
 import { ScriptedServer } from "../../sdk/scripted-server.ts";
 import { TestPki } from "../../server/transport/support/certificates.ts";
 import { startMember } from "../../server/transport/support/member.ts";
@@ -163,4 +164,19 @@ test("password guessing from one address does not block logins from another", as
   const codes = (await guesses).map((guessed) => guessed.status === "rejected" && guessed.reason.code);
   assert.deepEqual([...new Set(codes)].sort(), ["LOGIN_FAILED", "UNAVAILABLE"]);
   await authenticator.close();
+});
+
+test("the page of an earlier login can neither read nor write as the next user", async () => {
+  await using member = await startWithAuth();
+  await using server = await startConsole({ endpoints: member.endpoint });
+  const { cookie } = await callApi(server, "/login", { body: root });
+  const body = { key: "a", value: { text: "1", encoding: "utf-8" }, revision: 0 };
+  for (const [path, request] of [
+    ["/keys/list?prefix=a", {}],
+    ["/keys/put", { body }],
+  ] as const) {
+    const stale = await callApi<ErrorResponse>(server, path, { ...request, cookie, pageUser: "ann" });
+    assert.equal(stale.body.error?.code, "USER_CHANGED");
+    assert.equal((await callApi(server, path, { ...request, cookie, pageUser: "root" })).status, 200);
+  }
 });
