@@ -236,6 +236,7 @@ function Review(props: ReviewProps): JSX.Element {
   const change = (changes: Partial<Delivery>): void => onDelivery({ ...delivery, ...changes });
   return (
     <form class="stack" onSubmit={(event) => void publish(event)}>
+      {create && <p class="key-in-full">{request.name}</p>}
       {isRebased && <Notice level="warning">{t.rebased(request.baseVersion)}</Notice>}
       {diff.sharedPrefix !== undefined && <SharedPrefixWarning shared={diff.sharedPrefix} />}
       <Issues diff={diff} />

@@ -27,7 +27,7 @@ const text = texts({
     keyHintOthers:
       "The console cannot tell which library this client uses. The Quorate SDK notices the release at once; others may never notice it.",
     lease: "Revoke the holder's lease",
-    leaseHint: (n: string) => `Also deletes the other keys attached to the lease (${n}):`,
+    leaseHint: (n: string) => `Also deletes the other keys attached to the lease (${n}).`,
     leaseAlone: "No other keys are attached to the lease.",
     leaseHidden: "Also deletes all keys attached to the lease, including keys that you cannot read.",
     confirm: "Release",
@@ -41,7 +41,7 @@ const text = texts({
     keyHint: "持有者会立即收到锁丢失的通知，其他键不受影响。",
     keyHintOthers: "控制台无法判断该客户端使用的库。Quorate SDK 会立即察觉释放，其他库则可能无法察觉。",
     lease: "撤销持有者的租约",
-    leaseHint: (n) => `同时删除绑定到该租约的其他键（${n} 个）：`,
+    leaseHint: (n) => `同时删除绑定到该租约的其他键（${n} 个）。`,
     leaseAlone: "没有其他键绑定到该租约。",
     leaseHidden: "同时删除绑定到该租约的所有键，包括您无权读取的键。",
     confirm: "释放",
