@@ -103,7 +103,7 @@ function compile(dir: string): void {
 function compiledFiles(): string[] {
   return ["server", "tools", "sdk", "recipes", "proto", "test"].flatMap((top) =>
     readdirSync(join(buildDir, top), { withFileTypes: true, recursive: true })
-      .filter(({ name }) => /\.(js|binpb)$/.test(name) && !/\.([a-z]+-)?test\.js$/.test(name))
+      .filter(({ name }) => /\.(js|binpb|html|css|svg|br)$/.test(name) && !/\.([a-z]+-)?test\.js$/.test(name))
       .map((entry) => relative(buildDir, join(entry.parentPath, entry.name))),
   );
 }
