@@ -40,7 +40,7 @@ export interface JobInfo {
   /** All instances, the leader first. One that waits for its `restartDelay` is missing. */
   readonly instances: readonly JobInstance[];
   /** The run of a schedule that is in progress. */
-  readonly running: Pick<JobResult, "startedAt" | "by" | "requestedBy"> | undefined;
+  readonly running: Pick<JobResult, "startedAt" | "by" | "requestedBy" | "reason"> | undefined;
   readonly pause: JobOrder | undefined;
   /** A requested run that has not started. */
   readonly request: JobOrder | undefined;

@@ -35,6 +35,8 @@ export interface JobResult {
   readonly by: string;
   /** Who asked for the run with {@link runJob}; `undefined` for any other run. */
   readonly requestedBy: string | undefined;
+  /** The reason that they gave. */
+  readonly reason?: string | undefined;
   /** What a failed run threw. The message is not stored, because it may contain a secret. */
   readonly error: { readonly name: string | undefined; readonly code: string | undefined } | undefined;
 }
@@ -50,7 +52,7 @@ export interface JobOrder {
 
 export type JobKind = "schedule" | "singleton";
 
-export type RunStart = Pick<JobResult, "startedAt" | "by" | "requestedBy">;
+export type RunStart = Pick<JobResult, "startedAt" | "by" | "requestedBy" | "reason">;
 
 export interface JobHistory {
   readonly kind: JobKind;
@@ -108,9 +110,9 @@ export function identifyError(error: unknown): NonNullable<JobResult["error"]> {
 const textOf = (value: unknown): string | undefined => (typeof value === "string" ? value : undefined);
 
 function toStart(value: unknown): RunStart | undefined {
-  const { startedAt, by, requestedBy } = fieldsOf(value);
+  const { startedAt, by, requestedBy, reason } = fieldsOf(value);
   const date = toDate(startedAt);
-  return date && { startedAt: date, by: textOf(by) ?? "", requestedBy: textOf(requestedBy) };
+  return date && { startedAt: date, by: textOf(by) ?? "", requestedBy: textOf(requestedBy), reason: textOf(reason) };
 }
 
 function toResult(value: unknown): JobResult | undefined {

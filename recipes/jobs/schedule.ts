@@ -414,7 +414,8 @@ export class Schedule
    */
   async #runRequested(request: KeyValue, term: Term): Promise<void> {
     const { store, controls } = term;
-    const start = this.#startNow(decodeOrder(request.value).by);
+    const { by, reason } = decodeOrder(request.value);
+    const start = { ...this.#startNow(by), reason };
     const isStarted = await store.write({
       history: { ...store.history, requested: start },
       condition: compare(request.key).modRevision("==", request.modRevision),

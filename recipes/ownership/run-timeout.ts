@@ -1,6 +1,7 @@
 // The time limit of a callback that runs under locks. It has the meaning of a schedule's `runTimeout`.
 
 import type { CallOptions, Duration } from "../../sdk/index.ts";
+import { keepAliveDuring } from "../../sdk/internal/clock.ts";
 import { checkCallOptions } from "../../sdk/internal/options.ts";
 import { warnFor } from "../../sdk/internal/warn.ts";
 import { reasonOf } from "../errors.ts";
@@ -53,7 +54,8 @@ export function runWithin<T>(owned: readonly Ownership[], timeoutMs: number, bod
         return undefined;
       }
     };
-    const result = await Promise.race([call(), monitor.stuck]);
+    // A callback that hangs may leave nothing else that keeps the process alive until the limit.
+    const result = await keepAliveDuring(Promise.race([call(), monitor.stuck]));
     // A callback may react to its signal by returning, so its result does not show that it has finished.
     if (monitor.timeout !== undefined) throw monitor.timeout;
     return result as T;

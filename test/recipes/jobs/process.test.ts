@@ -11,7 +11,7 @@ const packageUrl = pathToFileURL(join(repositoryRoot, "dist", "recipes", "everyt
 
 /** Runs a program that must exit without being killed. */
 function run(program: string, endpoint: string) {
-  const source = `import { connect, Queue, startSchedule, startSingleton } from ${JSON.stringify(packageUrl)};
+  const source = `import { connect, Mutex, Queue, startSchedule, startSingleton } from ${JSON.stringify(packageUrl)};
     const client = await connect({ endpoints: ${JSON.stringify(endpoint)}, electionTimeout: 100 });
     ${program}`;
   const options = { encoding: "utf8", timeout: 60_000, killSignal: "SIGKILL" } as const;
@@ -33,6 +33,13 @@ eachTarget((world) => {
       await client.close();
       console.log("closed");`;
     assert.deepEqual(run(program, world.server.endpoint), [0, "closed\n"]);
+  });
+
+  test("a callback with a runTimeout keeps the program alive until that has elapsed", () => {
+    const program = `
+      const hang = ({ signal }) => new Promise((resolve) => signal.addEventListener("abort", resolve));
+      await new Mutex(client, "hung").runExclusive(hang, { runTimeout: 300 }).catch(({ code }) => console.log(code));`;
+    assert.deepEqual(run(program, world.server.endpoint), [0, "TIMEOUT\n"]);
   });
 
   test("a job keeps the program alive until it is closed, whichever instance runs it", () => {

@@ -38,6 +38,8 @@ export async function resumable(action: string, lock: NamespaceLock, steps: () =
 /** Runs steps that only read. If the cluster is unavailable, their error says that the command can be run again. */
 export const repeatable = <Result>(action: string, steps: () => Promise<Result>): Promise<Result> =>
   steps().catch((cause: unknown) => {
+    if (hasCode(cause, "PERMISSION_DENIED"))
+      throw new CommandError(`failed to ${action}: permission denied; log in as a user with the root role`);
     throw hasCode(cause, "UNAVAILABLE", "TIMEOUT") ? new UnfinishedError(`failed to ${action}`, false, cause) : cause;
   });
 

@@ -92,5 +92,11 @@ export async function exportDeclarations(
   }
   const missing = names.find((name) => !declarations.has(name));
   if (missing !== undefined) throw notAnApplication("export", scope.namespace + missing);
+  const namespaces = new Set([...stored.values()].map(({ namespace }) => namespace));
+  // An empty export would replace a good file.
+  if (declarations.size === 0 && namespaces.size > 0 && !namespaces.has(scope.namespace))
+    throw new CommandError(
+      `failed to export the applications: all are in other namespaces; set --namespace to one of ${[...namespaces].join(", ")}`,
+    );
   return declarations;
 }

@@ -2,7 +2,8 @@
 // would deliver a password that the user was never given.
 import { type HeldLock, Mutex, openSession } from "../../../recipes/internal.ts";
 import type { Client } from "../../../sdk/index.ts";
-import { hasCode, ignoreCodes } from "../../diagnostics/client-errors.ts";
+import { hasCode } from "../../diagnostics/client-errors.ts";
+import { acquireWithin } from "../client/acquire-within.ts";
 import { CommandError, exitStatus } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";
 
@@ -21,9 +22,7 @@ async function acquire(context: CommandContext, mutex: Mutex): Promise<HeldLock>
   const free = await mutex.tryAcquire(context.callOptions);
   if (free !== undefined) return free;
   context.warn("Waiting for another command that changes these applications, or for the lock of a killed one.");
-  const awaited = await mutex.acquire({ timeout: maxWaitSeconds * 1000 }).catch(ignoreCodes("TIMEOUT"));
-  // An outage also ends the wait, but only a response shows that the lock is held.
-  const lock = awaited ?? (await mutex.tryAcquire(context.callOptions));
+  const lock = await acquireWithin(mutex, maxWaitSeconds * 1000, context.callOptions);
   if (lock !== undefined) return lock;
   throw new CommandError(
     `failed to lock the applications within ${maxWaitSeconds} s: another command is changing them; ` +

@@ -190,7 +190,9 @@ const exportFile: Command = {
     "Example: quorate app export --namespace staging/ > apps.yaml",
   async run(context) {
     const names = context.args.map((name) => checkName(name));
-    const declarations = await exportDeclarations(context, await connectOutsideNamespace(context), names);
+    const declarations = await repeatable("read the applications", async () =>
+      exportDeclarations(context, await connectOutsideNamespace(context), names),
+    );
     // Unlike a report, a file is YAML in a pipe too.
     if (context.format === "json") await print(context, documentOf(declarations), () => "");
     else await context.out.write(formatDeclarations(declarations));

@@ -28,7 +28,7 @@ const needsSupport = "Fails, and names the instance, if one has an SDK that woul
 
 const orderFlags = [
   flag.string("reason", "Why; shown by job show"),
-  flag.string("by", "Who gives the order (default: the name in --user or $USER, and this host)"),
+  flag.string("by", "Who gives the order (default: the user of the credentials or $USER, and this host)"),
 ];
 
 const list: Command = {
@@ -58,11 +58,9 @@ async function listReadable(context: CommandContext, startsWith: string): Return
   }
 }
 
-const loginOf = ({ flags }: CommandContext): string => flags.string("user").split(":")[0]!;
-
 /** Returns the user of the password or the certificate, or `""` if the credentials name none. */
 function clusterUserOf(context: CommandContext): string {
-  const login = loginOf(context);
+  const login = context.flags.string("user").split(":")[0]!;
   if (login !== "") return login;
   const { cert, certFile } = readTls(context.flags, "") ?? {};
   const pem = certFile === undefined ? cert : readFileSync(certFile);
@@ -89,7 +87,7 @@ const report = (context: CommandContext, job: string, isChanged: boolean, text: 
 
 function orderOf(context: CommandContext): JobOrderOptions {
   const { flags, callOptions } = context;
-  const user = loginOf(context) || process.env["USER"] || process.env["USERNAME"];
+  const user = clusterUserOf(context) || process.env["USER"] || process.env["USERNAME"];
   const by = flags.string("by") || (user ? `${user}@${hostname()}` : hostname());
   return { by, reason: flags.string("reason") || undefined, ...callOptions };
 }

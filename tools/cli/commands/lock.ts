@@ -4,7 +4,7 @@ import { RangeRequest } from "../../../proto/gen/etcdserverpb/rpc.ts";
 import { type HeldLock, Mutex, openSession } from "../../../recipes/internal.ts";
 import { rpcMethods } from "../../../sdk/internal.ts";
 import { shellQuotePositional } from "../../../server/lib/shell-quote.ts";
-import { ignoreCodes } from "../../diagnostics/client-errors.ts";
+import { acquireWithin } from "../client/acquire-within.ts";
 import type { Command } from "../client/command.ts";
 import { badArguments, CommandError, exitStatus, SilentExit } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";
@@ -26,7 +26,7 @@ export const commands: readonly Command[] = [
       flag.integer("ttl", "Session TTL in seconds; the lock is released if keepalives stop for this long", "10"),
       flag.duration(
         "wait-timeout",
-        "Maximum time to wait for the holder, after which the exit status is 75; 0 does not wait (default: no limit)",
+        "Maximum time to wait for the holder, such as 30s, after which the exit status is 75; 0 does not wait (default: no limit)",
         "",
       ),
       stopTimeoutFlag,
@@ -61,13 +61,7 @@ async function run(context: CommandContext): Promise<void> {
 async function acquire({ flags, callOptions }: CommandContext, mutex: Mutex, signal: AbortSignal): Promise<HeldLock> {
   // Like etcdctl, the command waits without a warning.
   if (!flags.isSet("wait-timeout")) return mutex.acquire({ signal, timeout: Number.POSITIVE_INFINITY });
-  const timeout = flags.durationMs("wait-timeout");
-  if (timeout > 0) {
-    const lock = await mutex.acquire({ signal, timeout }).catch(ignoreCodes("TIMEOUT"));
-    if (lock !== undefined) return lock;
-  }
-  // An outage also ends the wait, but only a response shows that the lock is held.
-  const lock = await mutex.tryAcquire({ ...callOptions, signal });
+  const lock = await acquireWithin(mutex, flags.durationMs("wait-timeout"), { ...callOptions, signal });
   if (lock !== undefined) return lock;
   const remedy = `run quorate explain lock ${shellQuotePositional(mutex.name)} to see its holder`;
   throw new CommandError(`failed to acquire lock ${mutex.name}: it is held; ${remedy}`, exitStatus.lockHeld);

@@ -80,6 +80,7 @@ export function jobText(job: JobInfo, nowMs: number): string {
     resultText(result),
     result.by,
     result.requestedBy ?? "",
+    result.reason ?? "",
   ]);
-  return head + table(["Started", "Duration", "Result", "Instance", "Requested By"], rows);
+  return head + table(["Started", "Duration", "Result", "Instance", "Requested By", "Reason"], rows);
 }

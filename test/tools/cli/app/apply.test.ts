@@ -8,6 +8,7 @@ import { Mutex } from "../../../../recipes/index.ts";
 import { rpcMethods } from "../../../../sdk/internal.ts";
 import { lockNameOf } from "../../../../tools/cli/app/namespace-lock.ts";
 import { waitFor } from "../../../support/wait.ts";
+import { runInProcess } from "../run-program.ts";
 import { type AppCluster, appClusters, connectWith } from "./app-cluster.ts";
 
 const shop = `applications:
@@ -71,6 +72,13 @@ testEach("one file provisions two environments, and applying it again changes no
     worker: { config: ["config/shop"], schedules: ["jobs/nightly"], queues: ["mails"] },
   });
   await assertUnchanged(0, /No changes/, "staging/", await cluster.must("app export --namespace=production/"));
+  const forgotten = await cluster.run("app export");
+  assert.match(forgotten.stderr, /all are in other namespaces; set --namespace to one of .*staging\//);
+  assert.deepEqual([forgotten.status, forgotten.stdout.length], [1, 0]);
+  for (const command of ["app export", "app apply -f - --dry-run"]) {
+    const args = [...command.split(" "), `--context=${fileOf("staging-api")}`];
+    assert.match((await runInProcess(args, { input: shop })).stderr, /log in as a user with the root role/);
+  }
 });
 
 testEach("nothing is taken away, shared by accident or deleted without a confirmation", async () => {
