@@ -1,7 +1,9 @@
 // API routes that show, run, pause and resume schedules and singletons.
 import { z } from "zod";
 import { inspectJob, type JobInfo, type JobOrder, pauseJob, resumeJob, runJob } from "../../../recipes/internal.ts";
+import type { Client } from "../../../sdk/index.ts";
 import { formatLeaseId } from "../../../sdk/internal.ts";
+import { ApiError } from "../http/api-error.ts";
 import type { Route } from "../http/routes.ts";
 import { nonEmptyString, validate } from "../http/validate.ts";
 import { acquireLockView } from "../live/lock-view.ts";
@@ -10,9 +12,15 @@ import type { JobDetail, JobList, JobOrderRow, JobResponse, JobRow } from "../sh
 const timeout = "10s";
 /** The limit of a job's records. A user's name may be longer. */
 const maxAuthorLength = 200;
+/** How many results a job keeps. */
+const maxResults = 10;
 
 const named = z.object({ name: nonEmptyString });
-const orderSchema = named.extend({ action: z.enum(["run", "pause", "resume"]), reason: z.string().optional() });
+const orderSchema = named.extend({
+  action: z.enum(["run", "pause", "resume"]),
+  reason: z.string().optional(),
+  pausedAt: z.string().optional(),
+});
 
 export const jobRoutes: readonly Route[] = [
   {
@@ -21,7 +29,7 @@ export const jobRoutes: readonly Route[] = [
     async read({ client, user, clock }): Promise<JobList> {
       using pooled = await acquireLockView(client, user, clock);
       const { jobs, ...scan } = await pooled.view.jobs.get();
-      return { ...scan, jobs: jobs.map((job) => toRow({ ...job, results: job.results.slice(0, 1) })) };
+      return { ...scan, jobs: jobs.map(toRow).map((row) => ({ ...row, results: row.results.slice(0, 1) })) };
     },
   },
   {
@@ -37,13 +45,27 @@ export const jobRoutes: readonly Route[] = [
     method: "POST",
     path: "/jobs/order",
     async write({ client, user = "console", body, signal }): Promise<JobResponse> {
-      const { name, action, reason } = validate(orderSchema, body);
-      if (action === "resume") return { isChanged: await resumeJob(client, name, { timeout, signal }) };
+      const { name, action, reason, pausedAt } = validate(orderSchema, body);
+      if (action === "resume") return { isChanged: await resume(client, name, pausedAt, signal) };
       const options = { by: user.slice(0, maxAuthorLength), reason: reason || undefined, timeout, signal } as const;
       return { isChanged: await (action === "run" ? runJob : pauseJob)(client, name, options) };
     },
   },
 ];
+
+async function resume(
+  client: Client,
+  name: string,
+  pausedAt: string | undefined,
+  signal: AbortSignal,
+): Promise<boolean> {
+  const pause = (await inspectJob(client, name, { timeout, signal }))?.pause;
+  if (pause !== undefined && pausedAt !== undefined && toOrderRow(pause).at !== pausedAt) {
+    const remedy = "close this dialog to see that pause";
+    throw new ApiError("CONFLICT", `failed to resume job ${name}: ${pause.by} has paused it again; ${remedy}`);
+  }
+  return resumeJob(client, name, { timeout, signal });
+}
 
 function toRow(job: JobInfo): JobRow {
   const { name, kind, pattern, timeZone, leader } = job;
@@ -68,6 +90,7 @@ function toRow(job: JobInfo): JobRow {
       error: [error?.name, error?.code].filter((part) => part !== undefined).join(" ") || undefined,
     })),
     failures: job.consecutiveFailures,
+    mayHaveMoreFailures: job.results.length >= maxResults && job.results.every(({ state }) => state !== "done"),
   };
 }
 

@@ -30,6 +30,7 @@ import type {
   ServiceUpdate,
   Share,
 } from "../shared/services.ts";
+import { listUpdateIntervalMs, serviceUpdateIntervalMs } from "../shared/services.ts";
 import { translateAll } from "./explanations.ts";
 
 /** Maximum number of services per stream. Clients narrow a longer list with the `prefix` parameter. */
@@ -42,13 +43,6 @@ const maxTags = 12;
 
 /** Minimum interval between two updates on a stream. */
 const minUpdateIntervalMs = 300;
-const idleUpdateIntervalMs = 5_000;
-/**
- * Remaining TTLs change without a watch event, so they are polled. Each lease costs an RPC, so the interval grows with
- * the number of instances.
- */
-const leasePollIntervalMs = 3_000;
-const leaseMs = 20;
 
 const instanceSchemaOf = ({ servicePrefix }: Client) =>
   z
@@ -69,7 +63,11 @@ export const serviceRoutes: readonly Route[] = [
         throw await withReadablePrefixes(error, context);
       });
       using changes = pooled.view.listen();
-      yield* streamServiceList(pooled.view, changes, { clock, signal });
+      for await (const update of streamServiceList(pooled.view, changes, { clock, signal })) {
+        // A revoked permission stops the catalog as an outage does.
+        if (update.staleMs > 0) await pooled.view.checkPermission(prefix);
+        yield update;
+      }
     },
   },
   {
@@ -82,8 +80,7 @@ export const serviceRoutes: readonly Route[] = [
       while (!signal.aborted) {
         const update = await serviceUpdate(pooled.view, name, clock);
         yield update;
-        const count = update.instances.length + update.omitted;
-        await waitForChange(changes, name, Math.max(leasePollIntervalMs, count * leaseMs), { clock, signal });
+        await waitForChange(changes, name, serviceUpdateIntervalMs(update), { clock, signal });
       }
     },
   },
@@ -135,7 +132,7 @@ async function* streamServiceList(
   };
   yield update(true, shown);
   while (!signal.aborted) {
-    const names = await changes.next(clock, idleUpdateIntervalMs, signal);
+    const names = await changes.next(clock, listUpdateIntervalMs, signal);
     if (signal.aborted) return;
     for (const name of names) if (shown.size < maxServices) shown.add(name);
     const line = update(false, names);

@@ -3,7 +3,7 @@ import { inspectJob, type JobInfo, listJobs } from "../../../recipes/internal.ts
 import type { Client } from "../../../sdk/index.ts";
 import { isDenied } from "../../../sdk/internal.ts";
 import { ignoreCodes } from "../../diagnostics/client-errors.ts";
-import { keyText, readableRoots } from "../rbac/readable-roots.ts";
+import { hasRange, keyText, prefixesOf, readableRoots } from "../rbac/readable-roots.ts";
 
 export interface JobScan {
   readonly jobs: readonly JobInfo[];
@@ -24,9 +24,9 @@ export async function scanJobs(client: Client, user: string, signal: AbortSignal
   }
   const roots = await readableRoots(client, user, signal);
   const jobs = new Map<string, JobInfo>();
-  let isTruncated = false;
-  for (const { from } of roots.filter(({ scope }) => scope === "prefix")) {
-    const found = await listJobs(client, { ...options, startsWith: keyText(from) });
+  let isTruncated = hasRange(roots);
+  for (const startsWith of prefixesOf(roots)) {
+    const found = await listJobs(client, { ...options, startsWith });
     for (const job of found.jobs) jobs.set(job.name, job);
     isTruncated ||= found.isTruncated;
   }

@@ -4,7 +4,7 @@ import { maxScannedNames, NameScan, Queue, shardKey } from "../../../recipes/int
 import type { Client } from "../../../sdk/index.ts";
 import { ignoreDenial, isDenied } from "../../../sdk/internal.ts";
 import { ignoreCodes } from "../../diagnostics/client-errors.ts";
-import { readablePrefixes } from "../rbac/readable-roots.ts";
+import { hasRange, prefixesOf, readableRoots } from "../rbac/readable-roots.ts";
 import type { QueueRow, ShardsRow } from "../shared/coordination.ts";
 
 export interface QueueScan {
@@ -21,7 +21,9 @@ export async function scanQueues(client: Client, user: string, signal: AbortSign
     await scan.read("");
   } catch (error) {
     if (!isDenied(error)) throw error;
-    for (const prefix of user === "" ? [] : await readablePrefixes(client, user, signal)) await scan.read(prefix);
+    const roots = user === "" ? [] : await readableRoots(client, user, signal);
+    for (const prefix of prefixesOf(roots)) await scan.read(prefix);
+    scan.isTruncated ||= hasRange(roots);
   }
   const read = async (name: string): Promise<readonly QueueRow[]> => {
     // The doctor reports a queue that cannot be opened. It must not hide the other queues.

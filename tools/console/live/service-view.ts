@@ -126,6 +126,22 @@ export class ServiceView implements PooledView {
     return result;
   }
 
+  /** Opens a new watch. The server authorizes a watch when it is created, and the view's may predate a permission change. */
+  async checkPermission(prefix: string): Promise<void> {
+    const { client } = this.#registry;
+    const timeoutMs = this.catalog.staleForMs() === 0 ? requestTimeoutMs : unavailableTimeoutMs;
+    try {
+      await using watch = client.watch(
+        { prefix: client.servicePrefix + prefix },
+        { resync: "error", signal: AbortSignal.timeout(timeoutMs) },
+      );
+      await watch.ready;
+    } catch (error) {
+      // While the cluster is unavailable, serve the last known state to the client that loaded it.
+      if (toApiError(error)?.code !== "UNAVAILABLE") throw error;
+    }
+  }
+
   async close(): Promise<void> {
     await this.catalog.close();
   }
@@ -218,18 +234,9 @@ const views = new ViewPool((client, prefix, clock) => ServiceView.start(client, 
  */
 export async function acquireServiceView(client: Client, prefix: string, clock: Clock) {
   const taken = await views.acquire(client, prefix, clock);
-  const timeoutMs = taken.view.catalog.staleForMs() === 0 ? requestTimeoutMs : unavailableTimeoutMs;
   try {
-    // Recheck permissions with a new watch. The server authorizes a watch when it is created, and the view's watch may
-    // predate a permission change.
-    await using watch = client.watch(
-      { prefix: client.servicePrefix + prefix },
-      { resync: "error", signal: AbortSignal.timeout(timeoutMs) },
-    );
-    await watch.ready;
+    await taken.view.checkPermission(prefix);
   } catch (error) {
-    // While the cluster is unavailable, serve the last known state to the client that loaded it.
-    if (toApiError(error)?.code === "UNAVAILABLE") return taken;
     taken[Symbol.dispose]();
     throw error;
   }

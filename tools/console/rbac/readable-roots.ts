@@ -59,8 +59,13 @@ export function readableSpans(roots: readonly Root[], span: KeySpan): readonly K
 
 export const keyText = (key: ByteString): string => Buffer.from(bytesOf(key)).toString();
 
+/** Whether a search by prefix misses keys that the user can read. */
+export const hasRange = (roots: readonly Root[]): boolean => roots.some(({ scope }) => scope === "range");
+
+export const prefixesOf = (roots: readonly Root[]): readonly string[] =>
+  roots.filter(({ scope }) => scope === "prefix").map(({ from }) => keyText(from));
+
 /** Returns the prefixes that `user` can read, decoded as UTF-8. */
 export async function readablePrefixes(client: Client, user: string, signal: AbortSignal): Promise<readonly string[]> {
-  const roots = await readableRoots(client, user, signal);
-  return roots.filter(({ scope }) => scope === "prefix").map(({ from }) => keyText(from));
+  return prefixesOf(await readableRoots(client, user, signal));
 }

@@ -40,6 +40,8 @@ export interface JobRow {
   readonly results: readonly JobResultRow[];
   /** How many of the last ten runs have failed since the last success. */
   readonly failures: number;
+  /** True if no stored result is a success and earlier ones were dropped, so that `failures` is a lower bound. */
+  readonly mayHaveMoreFailures: boolean;
 }
 
 export interface JobList {
@@ -61,6 +63,8 @@ export interface JobRequest {
   readonly name: string;
   readonly action: JobAction;
   readonly reason?: string | undefined;
+  /** When the pause that the user saw was set. A later pause is not resumed. */
+  readonly pausedAt?: string | undefined;
 }
 
 export interface JobResponse {

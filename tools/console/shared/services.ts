@@ -145,3 +145,13 @@ export interface ServiceUpdate {
   readonly watchedMs: number;
   readonly staleMs: number;
 }
+
+/** The longest time between two updates of the list of services. */
+export const listUpdateIntervalMs = 5_000;
+
+/**
+ * The longest time between two updates of a service. Remaining TTLs change without a watch event, so they are polled. Each
+ * lease costs an RPC, so the interval grows with the number of instances.
+ */
+export const serviceUpdateIntervalMs = (update: ServiceUpdate | undefined): number =>
+  Math.max(3_000, update === undefined ? 0 : (update.instances.length + update.omitted) * 20);

@@ -25,6 +25,8 @@ export interface LoadOptions {
 
 const text = texts({ en: { slow: "waiting for a response" }, zh: { slow: "正在等待响应" } });
 
+const slowError = (): RequestError => new RequestError("SLOW", text().slow);
+
 /** A refresh that takes longer marks the value as stale. */
 const slowMs = 5_000;
 /** The pause is at least this many times the duration of a request, which bounds the load of an expensive one. */
@@ -56,8 +58,7 @@ export function usePolled<T>(
     const { signal } = controller;
     let timer: number | undefined;
     let lastTookMs = 0;
-    const markSlow = (): void =>
-      setState((old) => (old.id === id ? { error: new RequestError("SLOW", text().slow), ...old } : old));
+    const markSlow = (): void => setState((old) => (old.id === id ? { error: slowError(), ...old } : old));
     /** Returns the pause before the next attempt. */
     const attempt = async (isBackground: boolean): Promise<number | undefined> => {
       const startMs = performance.now();
@@ -120,43 +121,69 @@ export const whileVisible = (path: string): string | undefined => (isHidden.valu
 export const reconnectDelay = (attempt: number): Promise<void> =>
   new Promise((resolve) => window.setTimeout(resolve, backoffMs({ initialMs: 1_000, maxMs: 10_000 }, attempt)));
 
+export interface StreamOptions<T> {
+  /** The longest time between two messages, if the server keeps to one. A connection that stays silent is replaced. */
+  readonly intervalMs?: number;
+  /** Called before the first message of each connection. */
+  onStart?(): void;
+  onMessage(line: T): void;
+  /** Must discard the earlier messages, which the user may no longer read. */
+  onDenied(): void;
+}
+
+/** How late a message may be. The server may have waited for the cluster. */
+const lateMs = 15_000;
+
 /**
- * Subscribes to a stream and reconnects with exponential backoff when it ends. `onStart` is called before the first
- * message of each connection. Returns the last error, or `undefined` while the stream is healthy.
+ * Subscribes to a stream and reconnects with exponential backoff when it ends. Returns the last error, or `undefined`
+ * while the stream is healthy.
  */
-export function useStream<T>(
-  path: string | undefined,
-  { onStart, onMessage }: { onStart?(): void; onMessage(line: T): void },
-): RequestError | undefined {
+export function useStream<T>(path: string | undefined, options: StreamOptions<T>): RequestError | undefined {
   const [error, setError] = useState<RequestError>();
-  const handlers = useRef({ onStart, onMessage });
-  handlers.current = { onStart, onMessage };
+  const current = useRef(options);
+  current.current = options;
   const login = loginCount.value;
   useEffect(() => {
     if (path === undefined) return;
-    const controller = new AbortController();
-    const { signal } = controller;
+    let isActive = true;
+    let connection: AbortController;
+    let heardAtMs = 0;
+    // A connection that the network has dropped does not fail by itself.
+    const watchdog = window.setInterval(() => {
+      const { intervalMs = Number.POSITIVE_INFINITY } = current.current;
+      if (Date.now() - heardAtMs > intervalMs + lateMs) connection.abort(slowError());
+    }, 1_000);
     const subscribe = async (): Promise<void> => {
       let attempt = 0;
-      while (!signal.aborted) {
+      while (isActive) {
+        connection = new AbortController();
+        const { signal } = connection;
+        heardAtMs = Date.now();
         try {
           let isFirst = true;
           for await (const line of lines<T>(path, { signal, isBackground: true })) {
-            if (isFirst) handlers.current.onStart?.();
+            if (isFirst) current.current.onStart?.();
             isFirst = false;
             attempt = 0;
+            heardAtMs = Date.now();
             setError(undefined);
-            handlers.current.onMessage(line);
+            current.current.onMessage(line);
           }
         } catch (reason) {
-          if (signal.aborted) return;
-          setError(toRequestError(reason));
+          if (!isActive) return;
+          const failure = toRequestError(signal.aborted ? signal.reason : reason);
+          if (failure.code === "FORBIDDEN") current.current.onDenied();
+          setError(failure);
         }
         await reconnectDelay(++attempt);
       }
     };
     void subscribe();
-    return () => controller.abort();
+    return () => {
+      isActive = false;
+      window.clearInterval(watchdog);
+      connection.abort();
+    };
   }, [path, login]);
   return error;
 }

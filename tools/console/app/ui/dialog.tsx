@@ -26,6 +26,17 @@ export interface DialogProps {
   readonly children: ComponentChildren;
 }
 
+/** The second click of a double click was aimed at what the first has replaced, so it would confirm an unseen step. */
+function ignoreRepeatedClick(event: MouseEvent): void {
+  if (event.detail <= 1) return;
+  event.preventDefault();
+  event.stopPropagation();
+}
+
+function ignoreHeldEnter(event: KeyboardEvent): void {
+  if (event.repeat && event.key === "Enter" && !(event.target instanceof HTMLTextAreaElement)) event.preventDefault();
+}
+
 /**
  * A modal dialog. The browser traps the focus inside it and restores the focus on close. While a write is in flight, it
  * can be neither changed nor closed, because that would not stop the write. Escape does not discard typed text.
@@ -61,7 +72,14 @@ export function Dialog({ title, onClose, isWide = false, children }: DialogProps
     else onClose();
   };
   return (
-    <dialog ref={dialog} class={isWide ? "wide" : undefined} aria-labelledby={id} onCancel={onCancel}>
+    <dialog
+      ref={dialog}
+      class={isWide ? "wide" : undefined}
+      aria-labelledby={id}
+      onCancel={onCancel}
+      onClickCapture={ignoreRepeatedClick}
+      onKeyDownCapture={ignoreHeldEnter}
+    >
       <header>
         <h2 id={id}>{title}</h2>
         {onClose !== undefined && (

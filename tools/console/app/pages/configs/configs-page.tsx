@@ -40,7 +40,7 @@ const text = texts({
     noneHint: "Releases add validation, canaries and rollback. To publish one, run:",
     noMatch: "No matching releases",
     truncated: "The list is truncated. Search to narrow it.",
-    partial: "Only configurations that you have permission to read are shown.",
+    partial: "Only configurations under the prefixes that you have permission to read are shown.",
   },
   zh: {
     title: "配置",
@@ -63,7 +63,7 @@ const text = texts({
     noneHint: "发布版本支持校验、灰度和回滚。运行以下命令可发布配置：",
     noMatch: "没有匹配的发布版本",
     truncated: "列表已截断。请通过搜索缩小范围。",
-    partial: "仅显示您有权读取的配置。",
+    partial: "仅显示您有权读取的前缀下的配置。",
   },
 });
 

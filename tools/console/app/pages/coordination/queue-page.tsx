@@ -4,7 +4,7 @@ import { useState } from "preact/hooks";
 import type { QueueRow, RetryResponse } from "../../../shared/coordination.ts";
 import { post, session } from "../../lib/api.ts";
 import { texts } from "../../lib/language.ts";
-import { refreshCount, useLoaded } from "../../lib/load.ts";
+import { type Loaded, refreshCount, useLoaded } from "../../lib/load.ts";
 import { count } from "../../lib/number.ts";
 import { useMutation } from "../../lib/use-mutation.ts";
 import { ConfirmButtons, Dialog } from "../../ui/dialog.tsx";
@@ -38,10 +38,10 @@ const text = texts({
 export function QueuePage({ name }: { readonly name: string }): JSX.Element {
   const path = session.value?.canWrite ? `/coordination/queue?${new URLSearchParams({ name })}` : undefined;
   // The explanation reads the same keys, and reports a failure.
-  const deadLetters = useLoaded<QueueRow>(path).value?.deadLetters ?? 0;
+  const queue = useLoaded<QueueRow>(path);
   const [isRetrying, setRetrying] = useState(false);
   const t = text();
-  const retry = deadLetters > 0 && (
+  const retry = (queue.value?.deadLetters ?? 0) > 0 && (
     <button type="button" class="primary" onClick={() => setRetrying(true)}>
       {t.open}
     </button>
@@ -53,16 +53,18 @@ export function QueuePage({ name }: { readonly name: string }): JSX.Element {
   return (
     <Page title={<Title name={name} kinds={[t.queue]} />} actions={retry}>
       <Explained title={t.status} kind="queue" name={name} />
-      {isRetrying && <RetryDialog name={name} deadLetters={deadLetters} onClose={close} />}
+      {isRetrying && <RetryDialog name={name} queue={queue} onClose={close} />}
     </Page>
   );
 }
 
-interface RetryDialogProps extends Pick<QueueRow, "name" | "deadLetters"> {
+interface RetryDialogProps {
+  readonly name: string;
+  readonly queue: Loaded<QueueRow>;
   onClose(): void;
 }
 
-function RetryDialog({ name, deadLetters, onClose }: RetryDialogProps): JSX.Element {
+function RetryDialog({ name, queue, onClose }: RetryDialogProps): JSX.Element {
   const { error, run } = useMutation();
   const t = text();
   const retry = async (): Promise<void> => {
@@ -76,9 +78,16 @@ function RetryDialog({ name, deadLetters, onClose }: RetryDialogProps): JSX.Elem
     <Dialog title={t.title} onClose={onClose}>
       <div class="stack">
         <p class="key-in-full">{name.slice(0, 1_000)}</p>
-        <p>{t.effect(count(deadLetters))}</p>
+        <ErrorNotice error={queue.error} loadedAtMs={queue.loadedAtMs} />
+        {queue.value !== undefined && <p>{t.effect(count(queue.value.deadLetters))}</p>}
         <ErrorNotice error={error} loadedAtMs={0} />
-        <ConfirmButtons label={t.confirm} kind="primary" onConfirm={retry} onCancel={onClose} />
+        <ConfirmButtons
+          label={t.confirm}
+          kind="primary"
+          disabled={queue.value === undefined}
+          onConfirm={retry}
+          onCancel={onClose}
+        />
       </div>
     </Dialog>
   );

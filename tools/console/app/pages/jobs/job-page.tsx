@@ -1,7 +1,7 @@
 // Detail page of a schedule or singleton: its state, its last results, and the orders that steer it.
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
-import type { JobAction, JobDetail, JobOrderRow, JobResultRow, JobRow } from "../../../shared/jobs.ts";
+import type { JobAction, JobDetail, JobResultRow, JobRow } from "../../../shared/jobs.ts";
 import { session } from "../../lib/api.ts";
 import { texts } from "../../lib/language.ts";
 import { useLoaded } from "../../lib/load.ts";
@@ -11,11 +11,11 @@ import { duration, shortTime } from "../../lib/time.ts";
 import { Age } from "../../ui/age.tsx";
 import { DataTable } from "../../ui/data-table.tsx";
 import { EmptyState } from "../../ui/empty-state.tsx";
-import { Notice, Progress } from "../../ui/notice.tsx";
+import { Progress } from "../../ui/notice.tsx";
 import { Breadcrumb, Fact, Page, Section } from "../../ui/page.tsx";
 import { TruncatedText } from "../../ui/truncated-text.tsx";
 import { OrderDialog } from "./order-dialog.tsx";
-import { JobState, jobText, Leader, NextRun, Outcome, Pattern } from "./parts.tsx";
+import { JobState, jobText, Leader, NextRun, Order, Outcome, Pattern, Pause } from "./parts.tsx";
 
 const text = texts({
   en: {
@@ -78,7 +78,7 @@ export function JobPage({ name }: { readonly name: string }): JSX.Element {
     <Page title={<Breadcrumb to="/jobs" list={jobText().jobs} name={name} />} actions={buttons}>
       <Progress error={error} loadedAtMs={loadedAtMs} />
       {value !== undefined && job === undefined && <EmptyState title={t.gone} hint={t.goneHint} />}
-      {job?.pause !== undefined && <Order order={job.pause} level="warning" title={jobText().paused(job.pause.by)} />}
+      {job?.pause !== undefined && <Pause {...job.pause} />}
       {job?.request !== undefined && <Order order={job.request} level="note" title={t.requested(job.request.by)} />}
       {job !== undefined && <Status {...job} />}
       {job !== undefined && <Results results={job.results} />}
@@ -91,21 +91,6 @@ const actionsOf = ({ kind, pause }: JobRow): readonly JobAction[] => [
   ...(kind === "schedule" ? (["run"] as const) : []),
   pause === undefined ? "pause" : "resume",
 ];
-
-interface OrderProps {
-  readonly order: JobOrderRow;
-  readonly level: "warning" | "note";
-  readonly title: string;
-}
-
-function Order({ order: { at, reason }, level, title }: OrderProps): JSX.Element {
-  return (
-    <Notice level={level}>
-      <strong>{title.slice(0, 300)}</strong> · <Age time={at} />
-      {reason !== undefined && ` · ${reason.slice(0, 300)}`}
-    </Notice>
-  );
-}
 
 function Status(job: JobRow): JSX.Element {
   const t = { ...jobText(), ...text() };

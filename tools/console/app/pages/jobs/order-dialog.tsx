@@ -9,6 +9,7 @@ import { ConfirmButtons, Dialog } from "../../ui/dialog.tsx";
 import { Field } from "../../ui/field.tsx";
 import { ErrorNotice } from "../../ui/notice.tsx";
 import { toast } from "../../ui/toasts.tsx";
+import { Pause } from "./parts.tsx";
 
 const text = texts({
   en: {
@@ -76,13 +77,13 @@ export interface OrderDialogProps {
   onClose(): void;
 }
 
-export function OrderDialog({ action, job: { name, kind }, onClose }: OrderDialogProps): JSX.Element {
+export function OrderDialog({ action, job: { name, kind, pause }, onClose }: OrderDialogProps): JSX.Element {
   const [reason, setReason] = useState("");
   const { error, run } = useMutation();
   const t = text();
   const confirm = async (): Promise<void> => {
     await run(async (signal) => {
-      const request: JobRequest = { name, action, reason };
+      const request: JobRequest = { name, action, reason, pausedAt: pause?.at };
       const { isChanged } = await post<JobResponse>("/jobs/order", request, { signal });
       toast(isChanged ? t[action].done : t[action].unchanged);
       onClose();
@@ -92,6 +93,7 @@ export function OrderDialog({ action, job: { name, kind }, onClose }: OrderDialo
     <Dialog title={t[action].title} onClose={onClose}>
       <div class="stack">
         <p class="key-in-full">{name.slice(0, 1_000)}</p>
+        {pause !== undefined && <Pause {...pause} />}
         <p>{kind === "singleton" && action !== "run" ? t.singleton[action] : t[action].effect}</p>
         {action !== "resume" && (
           <Field label={t.reason} hint={t.reasonHint}>

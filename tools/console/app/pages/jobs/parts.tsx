@@ -1,9 +1,10 @@
 // The facts about a job that its list and its page both show.
 import type { ComponentChildren, JSX } from "preact";
-import type { JobResultRow, JobRow } from "../../../shared/jobs.ts";
+import type { JobOrderRow, JobResultRow, JobRow } from "../../../shared/jobs.ts";
 import { texts } from "../../lib/language.ts";
 import { count } from "../../lib/number.ts";
 import { Age } from "../../ui/age.tsx";
+import { Notice } from "../../ui/notice.tsx";
 import { Badge } from "../../ui/page.tsx";
 import { TruncatedText } from "../../ui/truncated-text.tsx";
 import { ContenderName, kindName } from "../coordination/contender.tsx";
@@ -18,6 +19,7 @@ export const jobText = texts({
     paused: (by: string) => `Paused by ${by}`,
     noInstance: "No instance",
     failing: (n: string) => `Failures in a row: ${n}`,
+    failingAtLeast: (n: string) => `Failures in a row: at least ${n}`,
     running: "Running",
     active: "Active",
     results: { done: "Succeeded", failed: "Failed", interrupted: "Interrupted" },
@@ -31,13 +33,14 @@ export const jobText = texts({
     paused: (by) => `已被 ${by} 暂停`,
     noInstance: "无实例",
     failing: (n) => `连续失败 ${n} 次`,
+    failingAtLeast: (n) => `连续失败至少 ${n} 次`,
     running: "运行中",
     active: "已启用",
     results: { done: "成功", failed: "失败", interrupted: "已中断" },
   },
 });
 
-export function JobState({ pause, instances, failures, runningSince }: JobRow): JSX.Element {
+export function JobState({ pause, instances, failures, mayHaveMoreFailures, runningSince }: JobRow): JSX.Element {
   const t = jobText();
   const isRunning = runningSince !== undefined;
   return (
@@ -48,7 +51,9 @@ export function JobState({ pause, instances, failures, runningSince }: JobRow): 
         </Badge>
       )}
       {instances === 0 && <Badge level="problem">{t.noInstance}</Badge>}
-      {failures > 0 && <Badge level="problem">{t.failing(count(failures))}</Badge>}
+      {failures > 0 && (
+        <Badge level="problem">{(mayHaveMoreFailures ? t.failingAtLeast : t.failing)(count(failures))}</Badge>
+      )}
       {isRunning && <Badge level="note">{t.running}</Badge>}
       {pause === undefined && instances > 0 && failures === 0 && !isRunning && <Badge level="good">{t.active}</Badge>}
     </span>
@@ -80,3 +85,22 @@ export function Outcome({ state, error }: JobResultRow): JSX.Element {
     </>
   );
 }
+
+interface OrderProps {
+  readonly order: JobOrderRow;
+  readonly level: "warning" | "note";
+  readonly title: string;
+}
+
+export function Order({ order: { at, reason }, level, title }: OrderProps): JSX.Element {
+  return (
+    <Notice level={level}>
+      <strong>{title.slice(0, 300)}</strong> · <Age time={at} />
+      {reason !== undefined && ` · ${reason.slice(0, 300)}`}
+    </Notice>
+  );
+}
+
+export const Pause = (pause: JobOrderRow): JSX.Element => (
+  <Order order={pause} level="warning" title={jobText().paused(pause.by)} />
+);

@@ -60,6 +60,7 @@ export function ChangesView({ prefix }: { readonly prefix: KeyId }): JSX.Element
   const [seen, setSeen] = useState(nothing);
   const path = isOn ? `/keys/changes?${new URLSearchParams({ prefix })}` : undefined;
   const error = useStream<WatchUpdate>(path, {
+    onDenied: () => setSeen(nothing),
     onStart: () => setSeen((old) => ({ ...old, starts: old.starts + 1 })),
     onMessage: ({ changes, left, isLive }) => {
       const atMs = Date.now();

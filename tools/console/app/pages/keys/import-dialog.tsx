@@ -37,14 +37,15 @@ const text = texts({
     withLeased: "Also import leased keys (created without a lease, so they never expire)",
     examples: "Sample of changed keys",
     apply: (keys: number) => (keys === 1 ? "Write 1 key" : `Write ${count(keys)} keys`),
-    nothing: "All keys are already up to date.",
+    nothing: "There are no keys to write.",
     noEnd: "The file has no key count trailer. Unless it was written by hand, it may be truncated.",
     missing: (keys: number, found: number) => `Key count mismatch: expected ${count(keys)}, found ${count(found)}.`,
     stop: "Stop",
     close: "Close",
     done: (written: number) => (written === 1 ? "Wrote 1 key." : `Wrote ${count(written)} keys.`),
-    interrupted:
-      "The import did not finish. Import the file again to resume; keys that were already written are skipped.",
+    interrupted: (written: string) =>
+      `The import did not finish. Confirmed writes: ${written}; more keys may have been written. ` +
+      "Import the file again to resume; keys that were already written are skipped.",
     noText: "The file is not valid UTF-8 text.",
   },
   zh: {
@@ -65,13 +66,14 @@ const text = texts({
     withLeased: "同时导入带租约的键（创建时不绑定租约，因此永不过期）",
     examples: "变更的键（部分）",
     apply: (keys: number) => `写入 ${count(keys)} 个键`,
-    nothing: "所有键均已是最新。",
+    nothing: "没有需要写入的键。",
     noEnd: "文件末尾缺少标明键数量的一行。除非是手工编写的文件，否则它可能在传输中被截断。",
     missing: (keys: number, found: number) => `文件应包含 ${count(keys)} 个键，实际为 ${count(found)} 个。`,
     stop: "停止",
     close: "关闭",
     done: (written: number) => `已写入 ${count(written)} 个键。`,
-    interrupted: "导入在到达文件末尾之前中断。重新导入即可继续：已写入的键会视为相同。",
+    interrupted: (written: string) =>
+      `导入未完成。已确认写入 ${written} 个键，实际写入的可能更多。重新导入即可继续：已写入的键会视为相同。`,
     noText: "文件不是有效的 UTF-8 文本。",
   },
 });
@@ -145,6 +147,7 @@ export function ImportDialog({ onClose }: { onClose(): void }): JSX.Element {
   const [withLeased, setWithLeased] = useState(false);
   const [preview, setPreview] = useState(blank);
   const [done, setDone] = useState(blank);
+  const [isWritten, setWritten] = useState(false);
   const { send, abort } = useUpload();
 
   const compare = async (given: File, isWithLeased: boolean): Promise<void> => {
@@ -157,10 +160,11 @@ export function ImportDialog({ onClose }: { onClose(): void }): JSX.Element {
   const write = async (): Promise<void> => {
     setStep("writing");
     const { revision } = preview;
-    await send(file!, "/keys/import", { withLeased, revision }, setDone);
+    setWritten(await send(file!, "/keys/import", { withLeased, revision }, setDone));
     setStep("finished");
   };
   const changing = preview.counts.new + preview.counts.different;
+  const written = done.counts.new + done.counts.different;
   const isBusy = step === "comparing" || step === "writing";
   const report = step === "writing" || step === "finished" ? done : preview;
   return (
@@ -206,8 +210,8 @@ export function ImportDialog({ onClose }: { onClose(): void }): JSX.Element {
           </>
         )}
         {step === "finished" && (
-          <Notice level={done.progress === 1 ? "good" : "warning"}>
-            {text().done(done.counts.new + done.counts.different)} {done.progress < 1 && text().interrupted}
+          <Notice level={isWritten ? "good" : "warning"}>
+            {isWritten ? text().done(written) : text().interrupted(count(written))}
           </Notice>
         )}
         <div class="actions">

@@ -7,6 +7,7 @@ import { apiUrl, get, post, type RequestError, session } from "../../lib/api.ts"
 import { texts } from "../../lib/language.ts";
 import { useLoaded } from "../../lib/load.ts";
 import { count } from "../../lib/number.ts";
+import { useMutation } from "../../lib/use-mutation.ts";
 import { ConfirmButtons, Dialog } from "../../ui/dialog.tsx";
 import { ErrorNotice, Notice } from "../../ui/notice.tsx";
 import { Section } from "../../ui/page.tsx";
@@ -28,6 +29,7 @@ const text = texts({
     progress: (deleted: number, keys: number) => `${count(deleted)} of ${count(keys)} deleted`,
     done: (deleted: number) => (deleted === 1 ? "Deleted 1 key." : `Deleted ${count(deleted)} keys.`),
     stopped: "Stopped; the remaining keys were not deleted.",
+    failed: (deleted: string) => `Confirmed deletions: ${deleted}; the request that failed may have deleted more keys.`,
     kept: (kept: number) =>
       kept === 1
         ? "1 key was kept because it was modified during the operation."
@@ -46,6 +48,7 @@ const text = texts({
     progress: (deleted: number, keys: number) => `已删除 ${count(deleted)} / ${count(keys)}`,
     done: (deleted: number) => `已删除 ${count(deleted)} 个键。`,
     stopped: "已停止，其余的键未删除。",
+    failed: (deleted: string) => `已确认删除 ${deleted} 个键，失败的请求可能删除了更多。`,
     kept: (kept: number) => `${count(kept)} 个键在操作期间被修改，已保留。`,
   },
 });
@@ -62,7 +65,9 @@ export function PrefixView({ id, onTreeChanged }: PrefixViewProps): JSX.Element 
   const { value, error, loadedAtMs, reload } = useLoaded<PrefixSize>(path);
   const [removed, setRemoved] = useState<PrefixSize>();
   const [isImporting, setImporting] = useState(false);
-  const askToRemove = async (): Promise<void> => setRemoved(await get<PrefixSize>(path));
+  const counting = useMutation();
+  const askToRemove = (): Promise<boolean> =>
+    counting.run(async (signal) => setRemoved(await get<PrefixSize>(path, { signal })));
   const close = (): void => {
     setRemoved(undefined);
     reload();
@@ -85,6 +90,7 @@ export function PrefixView({ id, onTreeChanged }: PrefixViewProps): JSX.Element 
       >
         {/* The key browser already reports missing permissions. */}
         {error?.code !== "FORBIDDEN" && <ErrorNotice error={error} loadedAtMs={loadedAtMs} />}
+        <ErrorNotice error={counting.error} loadedAtMs={0} />
         <p class="figure">{value === undefined ? " " : text().keys(value.keys)}</p>
         <div class="row">
           {value !== undefined && value.keys > 0 && (
@@ -128,7 +134,7 @@ interface RemovePrefixProps {
   onClose(): void;
 }
 
-type State = "asking" | "deleting" | "done" | "stopped";
+type State = "asking" | "deleting" | "done" | "stopped" | "failed";
 
 function RemovePrefix({ id, size, onClose }: RemovePrefixProps): JSX.Element {
   const [state, setState] = useState<State>("asking");
@@ -158,10 +164,10 @@ function RemovePrefix({ id, size, onClose }: RemovePrefixProps): JSX.Element {
       setState(from === undefined ? "done" : "stopped");
     } catch (reason) {
       setError(reason as RequestError);
-      setState("stopped");
+      setState("failed");
     }
   };
-  const isOver = state === "done" || state === "stopped";
+  const isOver = state !== "asking" && state !== "deleting";
   return (
     <Dialog title={text().removeTitle(size.keys)} {...(state === "deleting" ? {} : { onClose })}>
       <div class="stack">
@@ -176,8 +182,8 @@ function RemovePrefix({ id, size, onClose }: RemovePrefixProps): JSX.Element {
         {error !== undefined && <Notice level="problem">{error.message}</Notice>}
         {isOver && (
           <Notice level={state === "done" ? "good" : "warning"}>
-            {text().done(done.deleted)} {state === "stopped" && text().stopped}{" "}
-            {done.kept > 0 && text().kept(done.kept)}
+            {state === "failed" ? text().failed(count(done.deleted)) : text().done(done.deleted)}{" "}
+            {state === "stopped" && text().stopped} {done.kept > 0 && text().kept(done.kept)}
           </Notice>
         )}
         {state === "asking" && <ConfirmButtons label={text().remove} onConfirm={remove} onCancel={onClose} />}

@@ -1,7 +1,7 @@
 // The list of users, with dialogs for managing their roles and passwords.
 
 import type { JSX, TargetedSubmitEvent } from "preact";
-import { useState } from "preact/hooks";
+import { useEffect, useState } from "preact/hooks";
 import type { RbacRequest, RbacState, User } from "../../../shared/rbac.ts";
 import { texts } from "../../lib/language.ts";
 import { type Column, DataTable } from "../../ui/data-table.tsx";
@@ -184,6 +184,8 @@ function ManageUser({ rbac, user, onClose, onChanged }: ManageUserProps): JSX.El
   const { isBusy, error, send } = useRbacMutation();
   const [isConfirmed, setConfirmed] = useState(false);
   const [roles, setRoles] = useState(user.roles);
+  // Each response replaces the optimistic state, because others change roles too.
+  useEffect(() => setRoles(user.roles), [user]);
   const { name } = user;
   const setPassword = async (event: TargetedSubmitEvent<HTMLFormElement>): Promise<void> => {
     event.preventDefault();

@@ -3,6 +3,7 @@ import type { ComponentChildren, JSX } from "preact";
 import { useState } from "preact/hooks";
 import { shellQuote } from "../../../../../server/lib/shell-quote.ts";
 import type { InstanceRow, ServiceUpdate } from "../../../shared/services.ts";
+import { serviceUpdateIntervalMs } from "../../../shared/services.ts";
 import { session } from "../../lib/api.ts";
 import { texts } from "../../lib/language.ts";
 import { useStream, whileVisible } from "../../lib/load.ts";
@@ -137,7 +138,9 @@ export function ServicePage({ name }: { readonly name: string }): JSX.Element {
   const [openKey, setOpenKey] = useState<string>();
   const [leaving, setLeaving] = useState<InstanceRow>();
   const error = useStream<ServiceUpdate>(whileVisible(`/services/${encodeURIComponent(name)}`), {
+    intervalMs: serviceUpdateIntervalMs(update),
     onMessage: (line) => setUpdate({ update: line, atMs: Date.now() }),
+    onDenied: () => setUpdate({ atMs: 0 }),
   });
   const open = update?.instances.find(({ key }) => key === openKey);
   const elapsedMs = Math.max(0, now.value - atMs);

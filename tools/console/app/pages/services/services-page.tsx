@@ -2,6 +2,7 @@
 import type { JSX } from "preact";
 import { useRef, useState } from "preact/hooks";
 import type { ServiceListUpdate, ServiceRow } from "../../../shared/services.ts";
+import { listUpdateIntervalMs } from "../../../shared/services.ts";
 import type { RequestError } from "../../lib/api.ts";
 import { texts } from "../../lib/language.ts";
 import { useStream, whileVisible } from "../../lib/load.ts";
@@ -101,6 +102,8 @@ function ServiceList(): JSX.Element {
   const prefix = query.value.get("prefix") ?? "";
   const search = query.value.get("search") ?? "";
   const error = useStream<ServiceListUpdate>(whileVisible(`/services?prefix=${encodeURIComponent(prefix)}`), {
+    intervalMs: listUpdateIntervalMs,
+    onDenied: () => setState(undefined),
     onMessage: ({ isWhole, services: rows, gone, omitted, staleMs }) => {
       const atMs = Date.now();
       const known = isWhole ? new Map<string, Known>() : services.current;
