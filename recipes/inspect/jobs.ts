@@ -55,7 +55,7 @@ async function readJobs(client: Client, found: readonly string[], signal: AbortS
 
 /**
  * Lists the schedules and singletons whose names start with `startsWith`, sorted by name. Requires read permission on that
- * prefix. A schedule stays listed without an instance until {@link deleteJob}.
+ * prefix. A schedule stays listed without an instance until {@link JobHandle.delete}.
  *
  * @returns `isTruncated` is `true` if the search skipped keys, so that jobs may be missing. Pass a longer `startsWith` then.
  * @throws {TimeoutError} `timeout` (default: `"30s"`) elapsed.

@@ -21,12 +21,9 @@ import { decodeCandidate, decodeRecord, nextSlotOf, type ScheduleRecord, splitPa
 import { readSchedule } from "./schedule-store.ts";
 
 /** A process that runs a job, or stands by for it. */
-export interface JobInstance extends LockContender {
-  /** Whether its SDK obeys {@link pauseJob} and {@link runJob}. */
-  readonly isControllable: boolean;
-}
+export type JobInstance = JobInfo["instances"][number];
 
-/** The state of a schedule or singleton, returned by {@link inspectJob}. */
+/** The state of a schedule or singleton, returned by {@link JobHandle.inspect}. */
 export interface JobInfo {
   readonly name: string;
   readonly kind: "schedule" | "singleton";
@@ -36,9 +33,12 @@ export interface JobInfo {
   /** The first slot that has not run. It is in the past if the schedule is overdue, and `undefined` while it is paused. */
   readonly nextRunAt: Date | undefined;
   /** The instance that runs the job; `undefined` if there is none. */
-  readonly leader: JobInstance | undefined;
+  readonly leader: JobInfo["instances"][number] | undefined;
   /** All instances, the leader first. One that waits for its `restartDelay` is missing. */
-  readonly instances: readonly JobInstance[];
+  readonly instances: readonly (LockContender & {
+    /** Whether its SDK obeys a pause and a request for a run. */
+    readonly isControllable: boolean;
+  })[];
   /** The run of a schedule that is in progress. */
   readonly running: Pick<JobResult, "startedAt" | "by" | "requestedBy" | "reason"> | undefined;
   readonly pause: JobOrder | undefined;

@@ -33,7 +33,7 @@ export interface JobResult {
   readonly durationMs: number | undefined;
   /** Host name and process ID of the instance, separated by a space. */
   readonly by: string;
-  /** Who asked for the run with {@link runJob}; `undefined` for any other run. */
+  /** Who asked for the run with {@link JobHandle.requestRun}; `undefined` for any other run. */
   readonly requestedBy: string | undefined;
   /** The reason that they gave. */
   readonly reason?: string | undefined;

@@ -227,7 +227,7 @@ export class Schedule
   }
 
   /**
-   * Returns the run of the most recent slot in the cluster, or `undefined` if there has been none. {@link inspectJob} also
+   * Returns the run of the most recent slot in the cluster, or `undefined` if there has been none. {@link JobHandle.inspect} also
    * has requested runs.
    *
    * @throws {TimeoutError} `timeout` (default: `"30s"`) elapsed.

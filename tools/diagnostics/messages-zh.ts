@@ -54,6 +54,7 @@ export const messagesZh = {
   "workloads.unread": "未能检查所有队列、定时任务、分片和服务：{reason}。",
   "queue.due": "下一个未到期的任务将在 {dueSeconds}后到期。",
   "queue.deadLetter": "一个任务失败 {failures} 次后进入死信队列：{reason}",
+  "queue.moreDeadLetters": "另有 {count} 个死信未列出。",
 
   "shards.none": "不存在名为 {name} 的分片集。",
   "shards.fixed": "{name} 的分片数量固定。分片：{count}，成员：{members}。",

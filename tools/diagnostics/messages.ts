@@ -59,6 +59,7 @@ export const texts = {
   "workloads.unread": "Not all queues, schedules, shards and services were checked: {reason}.",
   "queue.due": "The next delayed item is due in {dueSeconds}.",
   "queue.deadLetter": "An item was moved to the dead letter queue after {failures} failures: {reason}",
+  "queue.moreDeadLetters": "Dead letters that are not listed: {count}.",
 
   // --- shards ---
   "shards.none": "No set of shards is named {name}.",

@@ -169,6 +169,9 @@ eachServer((world) => {
     assert.deepEqual(busy.items, { ready: 1, claimed: 1, delayed: 0, deadLetters: 1 });
     assert.equal(busy.parties[0]?.pid, process.pid);
     await slow.done();
+    await queue.addAll(Array(6).fill("bad"));
+    for (let left = 7; left > 0; left--) await (await queue.take()).fail("no");
+    assert.equal((await explain(client, "queue", name)).findings.at(-1)?.text, "Dead letters that are not listed: 3.");
   });
 
   test("explains the members of a set of shards, a failing task, a hung shutdown and unowned shards", async () => {

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { once as nextEvent } from "node:events";
 import { test } from "node:test";
-import { inspectJob, Mutex, pauseJob, runJob, type ScheduleContext, startSchedule } from "../../../recipes/index.ts";
+import { JobHandle, Mutex, type ScheduleContext, startSchedule } from "../../../recipes/index.ts";
 import { findRecordedJobs } from "../../../recipes/internal.ts";
 import { ignoreCodes } from "../../../tools/diagnostics/client-errors.ts";
 import { checkJob } from "../../../tools/diagnostics/doctor/jobs.ts";
@@ -47,7 +47,7 @@ eachTarget((world) => {
     assert.deepEqual(await findingsAfter(6), ["schedule.slow hung", timedOut]);
     const late = ["schedule.blocked hung", "schedule.late healthy", timedOut, "schedule.unattended limited"];
     assert.deepEqual(await findingsAfter(25 * 60), late);
-    await pauseJob(client, `${prefix}limited`);
+    await new JobHandle(client, `${prefix}limited`).pause();
     assert.deepEqual(await findingsAfter(25 * 60), ["job.paused limited", ...late.slice(0, -1)]);
   });
 
@@ -62,9 +62,10 @@ eachTarget((world) => {
     );
     const findingsAfterRun = async (count: number) => {
       // A leader leaves the election for a moment after a timeout.
-      const request = () => runJob(client, name).catch(ignoreCodes("NOT_FOUND", "FAILED_PRECONDITION"));
+      const request = () =>
+        new JobHandle(client, name).requestRun().catch(ignoreCodes("NOT_FOUND", "FAILED_PRECONDITION"));
       await waitFor("the request", async () => (await request()) === true);
-      await waitFor("its result", async () => (await inspectJob(client, name))?.results.length === count);
+      await waitFor("its result", async () => (await new JobHandle(client, name).inspect())?.results.length === count);
       const { jobs } = await findRecordedJobs(client, [name], new AbortController().signal);
       return jobs
         .filter(({ info }) => info.name === name)

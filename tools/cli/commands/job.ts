@@ -3,16 +3,7 @@
 import { X509Certificate } from "node:crypto";
 import { readFileSync } from "node:fs";
 import { hostname } from "node:os";
-import {
-  deleteJob,
-  inspectJob,
-  type JobOrderOptions,
-  listJobs,
-  pauseJob,
-  resumeJob,
-  runJob,
-} from "../../../recipes/internal.ts";
-import type { Client } from "../../../sdk/index.ts";
+import { JobHandle, listJobs } from "../../../recipes/internal.ts";
 import { isDenied } from "../../../sdk/internal.ts";
 import { certificateNames } from "../../../server/transport/tls/certificate.ts";
 import { scanJobs } from "../../console/live/job-scan.ts";
@@ -70,14 +61,14 @@ function clusterUserOf(context: CommandContext): string {
 /** Declares a command whose one argument is the name of a job. */
 function onJob(
   command: Omit<Command, "usage" | "run">,
-  run: (context: CommandContext, client: Client, name: string) => Promise<void>,
+  run: (context: CommandContext, job: JobHandle) => Promise<void>,
 ): Command {
   return {
     ...command,
     usage: "<name>",
     async run(context) {
       const name = context.onlyArgument(`${command.name} requires one name: run quorate job list to see all jobs`);
-      await run(context, await context.client(), name);
+      await run(context, new JobHandle(await context.client(), name));
     },
   };
 }
@@ -85,7 +76,7 @@ function onJob(
 const report = (context: CommandContext, job: string, isChanged: boolean, text: string): Promise<void> =>
   print(context, { job, isChanged }, () => lines([text]));
 
-function orderOf(context: CommandContext): JobOrderOptions {
+function orderOf(context: CommandContext): Parameters<JobHandle["pause"]>[0] {
   const { flags, callOptions } = context;
   const user = clusterUserOf(context) || process.env["USER"] || process.env["USERNAME"];
   const by = flags.string("by") || (user ? `${user}@${hostname()}` : hostname());
@@ -94,8 +85,9 @@ function orderOf(context: CommandContext): JobOrderOptions {
 
 const show = onJob(
   { name: "job show", summary: "Shows the instances, the pause and the last ten results of a job" },
-  async (context, client, name) => {
-    const job = await inspectJob(client, name, context.callOptions);
+  async (context, handle) => {
+    const { name } = handle;
+    const job = await handle.inspect(context.callOptions);
     if (job === undefined)
       throw new CommandError(
         `failed to show job ${name}: there is none of this name; run quorate job list to see all jobs`,
@@ -111,8 +103,9 @@ const run = onJob(
     details: `The run starts when no other is in progress, and job show gives its result. ${needsSupport}`,
     flags: orderFlags,
   },
-  async (context, client, name) => {
-    const isNew = await runJob(client, name, orderOf(context));
+  async (context, job) => {
+    const { name } = job;
+    const isNew = await job.requestRun(orderOf(context));
     const text = isNew
       ? `Requested a run of job ${name}.`
       : `An earlier request for a run of job ${name} is still waiting.`;
@@ -127,8 +120,9 @@ const pause = onJob(
     details: `A schedule finishes a run in progress, whereas the task of a singleton is told to stop. ${needsSupport}`,
     flags: orderFlags,
   },
-  async (context, client, name) => {
-    const isNew = await pauseJob(client, name, orderOf(context));
+  async (context, job) => {
+    const { name } = job;
+    const isNew = await job.pause(orderOf(context));
     await report(context, name, isNew, isNew ? `Paused job ${name}.` : `Job ${name} is paused already.`);
   },
 );
@@ -139,8 +133,9 @@ const resume = onJob(
     summary: "Ends the pause of a job",
     details: `The leader of a schedule has skipped the slots of the pause, unless it has missed: "all". ${needsSupport}`,
   },
-  async (context, client, name) => {
-    const wasPaused = await resumeJob(client, name, context.callOptions);
+  async (context, job) => {
+    const { name } = job;
+    const wasPaused = await job.resume(context.callOptions);
     await report(context, name, wasPaused, wasPaused ? `Resumed job ${name}.` : `Job ${name} is not paused.`);
   },
 );
@@ -151,8 +146,9 @@ const remove = onJob(
     summary: "Deletes the records of a job that no instance runs any more",
     details: "It never deletes the marker of a one-time task.",
   },
-  async (context, client, name) => {
-    await deleteJob(client, name, context.callOptions);
+  async (context, job) => {
+    const { name } = job;
+    await job.delete(context.callOptions);
     await report(context, name, true, `Deleted job ${name}.`);
   },
 );

@@ -1,7 +1,6 @@
 // API routes that show, run, pause and resume schedules and singletons.
 import { z } from "zod";
-import { inspectJob, type JobInfo, type JobOrder, pauseJob, resumeJob, runJob } from "../../../recipes/internal.ts";
-import type { Client } from "../../../sdk/index.ts";
+import { JobHandle, type JobInfo, type JobOrder, maxJobResults } from "../../../recipes/internal.ts";
 import { formatLeaseId } from "../../../sdk/internal.ts";
 import { ApiError } from "../http/api-error.ts";
 import type { Route } from "../http/routes.ts";
@@ -12,8 +11,6 @@ import type { JobDetail, JobList, JobOrderRow, JobResponse, JobRow } from "../sh
 const timeout = "10s";
 /** The limit of a job's records. A user's name may be longer. */
 const maxAuthorLength = 200;
-/** How many results a job keeps. */
-const maxResults = 10;
 
 const named = z.object({ name: nonEmptyString });
 const orderSchema = named.extend({
@@ -37,7 +34,7 @@ export const jobRoutes: readonly Route[] = [
     path: "/jobs/detail",
     async read({ client, query, signal }): Promise<JobDetail> {
       const { name } = validate(named, Object.fromEntries(query));
-      const job = await inspectJob(client, name, { timeout, signal });
+      const job = await new JobHandle(client, name).inspect({ timeout, signal });
       return { job: job && toRow(job) };
     },
   },
@@ -46,25 +43,21 @@ export const jobRoutes: readonly Route[] = [
     path: "/jobs/order",
     async write({ client, user = "console", body, signal }): Promise<JobResponse> {
       const { name, action, reason, pausedAt } = validate(orderSchema, body);
-      if (action === "resume") return { isChanged: await resume(client, name, pausedAt, signal) };
+      const job = new JobHandle(client, name);
+      if (action === "resume") return { isChanged: await resume(job, pausedAt, signal) };
       const options = { by: user.slice(0, maxAuthorLength), reason: reason || undefined, timeout, signal } as const;
-      return { isChanged: await (action === "run" ? runJob : pauseJob)(client, name, options) };
+      return { isChanged: await (action === "run" ? job.requestRun(options) : job.pause(options)) };
     },
   },
 ];
 
-async function resume(
-  client: Client,
-  name: string,
-  pausedAt: string | undefined,
-  signal: AbortSignal,
-): Promise<boolean> {
-  const pause = (await inspectJob(client, name, { timeout, signal }))?.pause;
+async function resume(job: JobHandle, pausedAt: string | undefined, signal: AbortSignal): Promise<boolean> {
+  const pause = (await job.inspect({ timeout, signal }))?.pause;
   if (pause !== undefined && pausedAt !== undefined && toOrderRow(pause).at !== pausedAt) {
     const remedy = "close this dialog to see that pause";
-    throw new ApiError("CONFLICT", `failed to resume job ${name}: ${pause.by} has paused it again; ${remedy}`);
+    throw new ApiError("CONFLICT", `failed to resume job ${job.name}: ${pause.by} has paused it again; ${remedy}`);
   }
-  return resumeJob(client, name, { timeout, signal });
+  return job.resume({ timeout, signal });
 }
 
 function toRow(job: JobInfo): JobRow {
@@ -90,7 +83,7 @@ function toRow(job: JobInfo): JobRow {
       error: [error?.name, error?.code].filter((part) => part !== undefined).join(" ") || undefined,
     })),
     failures: job.consecutiveFailures,
-    mayHaveMoreFailures: job.results.length >= maxResults && job.results.every(({ state }) => state !== "done"),
+    mayHaveMoreFailures: job.results.length >= maxJobResults && job.results.every(({ state }) => state !== "done"),
   };
 }
 

@@ -1,5 +1,5 @@
 // Lists the schedules and singletons that a user can read.
-import { inspectJob, type JobInfo, listJobs } from "../../../recipes/internal.ts";
+import { JobHandle, type JobInfo, listJobs } from "../../../recipes/internal.ts";
 import type { Client } from "../../../sdk/index.ts";
 import { isDenied } from "../../../sdk/internal.ts";
 import { ignoreCodes } from "../../diagnostics/client-errors.ts";
@@ -32,7 +32,8 @@ export async function scanJobs(client: Client, user: string, signal: AbortSignal
   }
   // A permission for one job starts at its name, or at the prefix below it, which a listing does not count as a match.
   for (const name of new Set(roots.map(({ from }) => keyText(from).replace(/\/$/, "")))) {
-    const job = await inspectJob(client, name, options).catch(ignoreCodes("PERMISSION_DENIED", "INVALID_ARGUMENT"));
+    const inspect = async (): Promise<JobInfo | undefined> => new JobHandle(client, name).inspect(options);
+    const job = await inspect().catch(ignoreCodes("PERMISSION_DENIED", "INVALID_ARGUMENT"));
     if (job !== undefined) jobs.set(name, job);
   }
   return { jobs: [...jobs.values()].sort((a, b) => (a.name < b.name ? -1 : 1)), isTruncated, isHidden: true };

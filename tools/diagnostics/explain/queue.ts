@@ -24,6 +24,7 @@ export async function explainQueue(context: ExplainContext): Promise<Explanation
   const state = await readQueueState(client, name, maxListed, { signal, timeout: waitMs });
   const workers = state.claims.map((claim) => participantOf("present", claim));
   const dueSeconds = state.firstDueMs === undefined ? undefined : Math.max(0, state.firstDueMs - nowMs) / 1000;
+  const unlisted = deadLetters - state.deadLetters.length;
   const findings = [
     finding("good", "queue.items", { name, ready, claimed, delayed, deadLetters }),
     ...workers.map((worker) => workerFinding(worker, nowMs)),
@@ -32,6 +33,7 @@ export async function explainQueue(context: ExplainContext): Promise<Explanation
     ...state.deadLetters.map(({ record: { failures }, reason, reasonKey }) =>
       finding("warning", "queue.deadLetter", { failures, reason }, `quorate get ${shellQuotePositional(reasonKey)}`),
     ),
+    ...(unlisted > 0 ? [finding("note", "queue.moreDeadLetters", { count: unlisted })] : []),
   ];
   return { kind: "queue", name, isThere: true, findings, parties: workers, items };
 }

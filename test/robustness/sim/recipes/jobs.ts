@@ -3,9 +3,7 @@ import assert from "node:assert/strict";
 import {
   Barrier,
   DoubleBarrier,
-  pauseJob,
-  resumeJob,
-  runJob,
+  JobHandle,
   runOnce,
   startSchedule,
   startSingleton,
@@ -29,10 +27,10 @@ async function steer(app: App, by: string): Promise<void> {
   const name = app.random.below(4) === 0 ? "singleton" : "schedule";
   const isPause = app.random.below(3) === 0;
   try {
-    if (isPause) await pauseJob(app.client, name, { by });
-    await runJob(app.client, "schedule", { by });
+    if (isPause) await new JobHandle(app.client, name).pause({ by });
+    await new JobHandle(app.client, "schedule").requestRun({ by });
     if (isPause) await app.sleep(1500);
-    await resumeJob(app.client, name);
+    await new JobHandle(app.client, name).resume();
   } catch (error) {
     ignoreRefusal(error);
   }
@@ -133,7 +131,8 @@ export const jobs: Workload = (cluster) => {
       const { revision } = cluster.world.truth;
       await app.eventually(async () => {
         // A delayed request can still pause a job.
-        for (const name of ["singleton", "schedule"]) await resumeJob(app.client, name).catch(ignoreRefusal);
+        for (const name of ["singleton", "schedule"])
+          await new JobHandle(app.client, name).resume().catch(ignoreRefusal);
         for (const key of ["data/singleton", "data/schedule"])
           assert(
             changesOf(cluster, key).some((change) => change.revision > revision),

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { once } from "node:events";
 import { join } from "node:path";
 import { test } from "node:test";
-import { inspectJob, Mutex, startSchedule, startSingleton } from "../../../../recipes/index.ts";
+import { JobHandle, Mutex, startSchedule, startSingleton } from "../../../../recipes/index.ts";
 import { connect } from "../../../../sdk/index.ts";
 import { targets } from "../../../support/server-under-test.ts";
 import { waitFor } from "../../../support/wait.ts";
@@ -106,7 +106,8 @@ for (const [title, getCluster] of appClusters()) {
     await using _other = startSchedule(cluster.root, "prod/jobs/reporting", "0 0 29 2 *", () => undefined);
     await waitFor(
       "both jobs",
-      async () => poll.state === "running" && (await inspectJob(worker, "jobs/report"))?.pattern !== undefined,
+      async () =>
+        poll.state === "running" && (await new JobHandle(worker, "jobs/report").inspect())?.pattern !== undefined,
     );
     await report.close();
     const listed = async (line: string): Promise<readonly string[]> => {

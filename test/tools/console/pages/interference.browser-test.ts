@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Locator, Page, Route } from "playwright-core";
-import { inspectJob, pauseJob, Queue, Registry, resumeJob, runJob, startSchedule } from "../../../../recipes/index.ts";
+import { JobHandle, Queue, Registry, startSchedule } from "../../../../recipes/index.ts";
 import { type Client, connect } from "../../../../sdk/index.ts";
 import { startTestServer } from "../../../../server/testing/index.ts";
 import { waitFor } from "../../../support/wait.ts";
@@ -59,24 +59,24 @@ async function changeRoles({ client, page, dialog, open }: Scene): Promise<void>
 }
 
 async function replacePause({ client, page, dialog, open }: Scene): Promise<void> {
-  await pauseJob(client, "jobs/report", { by: "al", reason: "a deploy" });
+  await new JobHandle(client, "jobs/report").pause({ by: "al", reason: "a deploy" });
   await open("jobs/jobs/report");
   await button(page, "Resume").click();
   await dialog.getByText(/Paused by al.*a deploy/).waitFor();
-  await resumeJob(client, "jobs/report");
-  await pauseJob(client, "jobs/report", { by: "bo" });
+  await new JobHandle(client, "jobs/report").resume();
+  await new JobHandle(client, "jobs/report").pause({ by: "bo" });
   await button(dialog, "Resume").click();
   await dialog.getByText("bo has paused it again").waitFor();
-  assert.equal((await inspectJob(client, "jobs/report"))?.pause?.by, "bo");
+  assert.equal((await new JobHandle(client, "jobs/report").inspect())?.pause?.by, "bo");
 }
 
 async function keepFailing({ client, page, open }: Scene): Promise<void> {
   await open("jobs");
   for (let runs = 1; runs <= 10; runs++) {
-    await runJob(client, "jobs/report");
+    await new JobHandle(client, "jobs/report").requestRun();
     await waitFor(
       "the run has failed",
-      async () => (await inspectJob(client, "jobs/report"))?.consecutiveFailures === runs,
+      async () => (await new JobHandle(client, "jobs/report").inspect())?.consecutiveFailures === runs,
     );
     if (runs === 9) await page.getByText("Failures in a row: 9").waitFor();
   }

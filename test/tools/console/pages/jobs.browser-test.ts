@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { test } from "node:test";
-import { inspectJob, Queue, startSchedule, startSingleton } from "../../../../recipes/index.ts";
+import { JobHandle, Queue, startSchedule, startSingleton } from "../../../../recipes/index.ts";
 import { connect } from "../../../../sdk/index.ts";
 import { startTestServer } from "../../../../server/testing/index.ts";
 import { waitFor } from "../../../support/wait.ts";
@@ -32,7 +32,7 @@ test("a limited user finds a failing schedule, pauses it, runs it and resumes it
   await using _hidden = startSchedule(client, "jobs/payroll", "0 3 1 1 *", () => undefined);
   await waitFor(
     "all jobs have started",
-    async () => (await inspectJob(client, "jobs/payroll"))?.nextRunAt !== undefined,
+    async () => (await new JobHandle(client, "jobs/payroll").inspect())?.nextRunAt !== undefined,
   );
 
   await using server = await startConsole({ endpoints: member.endpoint });
@@ -62,7 +62,7 @@ test("a limited user finds a failing schedule, pauses it, runs it and resumes it
   await page.getByRole("row", { name: /Succeeded/ }).waitFor();
   await order("Resume");
   await page.getByText("Active").waitFor();
-  assert.equal((await inspectJob(client, "jobs/report"))?.pause, undefined);
+  assert.equal((await new JobHandle(client, "jobs/report").inspect())?.pause, undefined);
   assert.doesNotMatch(await page.content(), /hunter2/);
   ignoreStatus(errors, 403);
 });

@@ -5,14 +5,10 @@ import { once as nextEvent } from "node:events";
 import * as prometheus from "prom-client";
 import {
   collectMetrics,
-  deleteJob,
   Election,
-  inspectJob,
+  JobHandle,
   listJobs,
   Mutex,
-  pauseJob,
-  resumeJob,
-  runJob,
   runOnce,
   type ScheduleContext,
   startSchedule,
@@ -28,7 +24,7 @@ const everySecond = "* * * * * *";
 const untilAborted = ({ signal }: { readonly signal: AbortSignal }) => nextEvent(signal, "abort");
 const untilLed = (client: Client, name: string) =>
   waitFor(`${name} has a leader and a record`, async () => {
-    const job = await inspectJob(client, name);
+    const job = await new JobHandle(client, name).inspect();
     return job?.leader !== undefined && (job.kind === "singleton" || job.pattern !== undefined);
   });
 
@@ -46,10 +42,13 @@ simulate("the last ten results have the name and code of an error, and nothing o
     await sleep(200);
     if (++runs > 9) throw thrown[runs - 10];
   }).on("failure", () => undefined);
-  await waitFor("twelve runs", async () => (await inspectJob(operator, "report"))?.consecutiveFailures === 3);
+  await waitFor(
+    "twelve runs",
+    async () => (await new JobHandle(operator, "report").inspect())?.consecutiveFailures === 3,
+  );
   assert.match(await registry.metrics(), /schedule_next_run_timestamp_seconds\{schedule="report"\} \d+\n/);
   await job.close();
-  const { results, pattern, timeZone, leader } = (await inspectJob(operator, "report"))!;
+  const { results, pattern, timeZone, leader } = (await new JobHandle(operator, "report").inspect())!;
   assert.deepEqual([results.length, pattern, timeZone, leader], [10, everySecond, "UTC", undefined]);
   const unknown = { name: undefined, code: undefined };
   assert.deepEqual(
@@ -83,16 +82,22 @@ for (const missed of ["latest", "none", "all"] as const) {
     const first = await deploy();
     await waitFor("a run", () => slots.length > 0);
     assert.deepEqual(
-      [await pauseJob(operator, "report", { by: "ann", reason: "bad data" }), await pauseJob(operator, "report")],
+      [
+        await new JobHandle(operator, "report").pause({ by: "ann", reason: "bad data" }),
+        await new JobHandle(operator, "report").pause(),
+      ],
       [true, false],
     );
     await sleep(12_000);
     await using _second = await deploy();
     await first.close();
     await sleep(15_000);
-    const { pause, nextRunAt } = (await inspectJob(operator, "report"))!;
+    const { pause, nextRunAt } = (await new JobHandle(operator, "report").inspect())!;
     assert.deepEqual([slots.length, pause?.by, pause?.reason, nextRunAt], [1, "ann", "bad data", undefined]);
-    assert.deepEqual([await resumeJob(operator, "report"), await resumeJob(operator, "report")], [true, false]);
+    assert.deepEqual(
+      [await new JobHandle(operator, "report").resume(), await new JobHandle(operator, "report").resume()],
+      [true, false],
+    );
     await sleep(4500);
     assert.deepEqual(
       slots.map((slot) => (slot - slots[0]!) / 1000),
@@ -105,10 +110,10 @@ simulate("no slot starts after a pause, even if the leader has not seen it", asy
   const [worker, operator] = [await world.start(), await world.connect()];
   let runs = 0;
   await using _job = startSchedule(worker.client, "report", "*/5 * * * * *", () => runs++);
-  await waitFor("a result", async () => (await inspectJob(operator, "report"))?.results.length === 1);
+  await waitFor("a result", async () => (await new JobHandle(operator, "report").inspect())?.results.length === 1);
   const start = worker.faults.holdRequest("KV/Txn");
   await start.reached;
-  await pauseJob(operator, "report");
+  await new JobHandle(operator, "report").pause();
   await start.release();
   await sleep(11_000);
   assert.equal(runs, 1);
@@ -127,9 +132,15 @@ simulate("a requested run waits for the run in progress, happens once, and takes
   await using _one = startSchedule(await world.connect(), "report", "*/10 * * * * *", body);
   await using _two = startSchedule(await world.connect(), "report", "*/10 * * * * *", body);
   await waitFor("a run", () => runs.length === 1);
-  assert.deepEqual([await runJob(operator, "report", { by: "ann" }), await runJob(operator, "report")], [true, false]);
+  assert.deepEqual(
+    [
+      await new JobHandle(operator, "report").requestRun({ by: "ann" }),
+      await new JobHandle(operator, "report").requestRun(),
+    ],
+    [true, false],
+  );
   await sleep(15_000);
-  const { results, request } = (await inspectJob(operator, "report"))!;
+  const { results, request } = (await new JobHandle(operator, "report").inspect())!;
   assert.deepEqual(
     results.map(({ state, requestedBy }) => [state, requestedBy]),
     [
@@ -139,8 +150,8 @@ simulate("a requested run waits for the run in progress, happens once, and takes
     ],
   );
   assert.deepEqual([request, runs[2]!.scheduledAt.getTime() - runs[0]!.scheduledAt.getTime()], [undefined, 10_000]);
-  await pauseJob(operator, "report");
-  await runJob(operator, "report");
+  await new JobHandle(operator, "report").pause();
+  await new JobHandle(operator, "report").requestRun();
   await sleep(30_000);
   assert.equal(runs.length, 4);
   assert.deepEqual(world.warnings, []);
@@ -152,7 +163,7 @@ simulate("a requested run happens although the response to its start is lost", a
   await using _job = startSchedule(worker.client, "report", yearly, () => runs++);
   await untilLed(operator, "report");
   const start = worker.faults.holdResponse("KV/Txn");
-  await runJob(operator, "report");
+  await new JobHandle(operator, "report").requestRun();
   await start.reached;
   start.drop();
   await sleep(5000);
@@ -171,11 +182,14 @@ simulate("a requested run that a crash ends is recorded, and never repeated", as
     () => undefined,
   );
   await untilLed(operator, "report");
-  await runJob(operator, "report", { by: "ann" });
-  await waitFor("the run", async () => (await inspectJob(operator, "report"))?.running?.requestedBy === "ann");
-  await operator.lease.revoke((await inspectJob(operator, "report"))!.leader!.leaseId);
+  await new JobHandle(operator, "report").requestRun({ by: "ann" });
+  await waitFor(
+    "the run",
+    async () => (await new JobHandle(operator, "report").inspect())?.running?.requestedBy === "ann",
+  );
+  await operator.lease.revoke((await new JobHandle(operator, "report").inspect())!.leader!.leaseId);
   await sleep(30_000);
-  const { results, running } = (await inspectJob(operator, "report"))!;
+  const { results, running } = (await new JobHandle(operator, "report").inspect())!;
   assert.deepEqual([runs, running], [1, undefined]);
   assert.deepEqual(
     results.map(({ state, durationMs, error }) => [state, durationMs, error?.code]),
@@ -190,9 +204,12 @@ simulate("a command names an instance whose SDK would ignore it, and changes not
   await untilLed(worker, "report");
   const value = describeHolder(older, undefined, { schedule: { pattern: `${yearly} UTC`, ordinal: 0 } });
   new Election(older, "report").campaign(value).catch(() => undefined);
-  await waitFor("both instances", async () => (await inspectJob(worker, "report"))?.instances.length === 2);
-  for (const command of [pauseJob, resumeJob, runJob])
-    await assert.rejects(command(worker, "report"), {
+  await waitFor(
+    "both instances",
+    async () => (await new JobHandle(worker, "report").inspect())?.instances.length === 2,
+  );
+  for (const command of ["pause", "resume", "requestRun"] as const)
+    await assert.rejects(new JobHandle(worker, "report")[command](), {
       code: "FAILED_PRECONDITION",
       message: new RegExp(`\\(pid ${process.pid}\\) would ignore it`),
     });
@@ -211,13 +228,16 @@ simulate("a singleton records its failures, stops at a pause, and starts again a
   await using _one = await start();
   await using _two = await start();
   await waitFor("the third start", () => signals.length === 3);
-  await assert.rejects(runJob(operator, "poll"), { code: "FAILED_PRECONDITION", message: /is a singleton/ });
-  await pauseJob(operator, "poll");
+  await assert.rejects(new JobHandle(operator, "poll").requestRun(), {
+    code: "FAILED_PRECONDITION",
+    message: /is a singleton/,
+  });
+  await new JobHandle(operator, "poll").pause();
   await sleep(70_000);
   assert.deepEqual([signals.length, signals[2]!.aborted], [3, true]);
-  const { kind, results } = (await inspectJob(operator, "poll"))!;
+  const { kind, results } = (await new JobHandle(operator, "poll").inspect())!;
   assert.deepEqual([kind, results.map(({ error }) => error?.name)], ["singleton", ["RangeError", "RangeError"]]);
-  await resumeJob(operator, "poll");
+  await new JobHandle(operator, "poll").resume();
   await sleep(1000);
   assert.deepEqual([signals.length, signals[3]!.aborted, world.warnings], [4, false, []]);
 });
@@ -231,17 +251,24 @@ simulate("jobs are listed with and without an instance, and deleted only without
   await runOnce(client, "jobs/migration", () => undefined);
   await untilLed(client, "jobs/retired");
   const names = async (startsWith?: string) => (await listJobs(client, { startsWith })).jobs.map(({ name }) => name);
-  await assert.rejects(deleteJob(client, "jobs/retired"), { code: "FAILED_PRECONDITION", message: /still runs it/ });
-  await pauseJob(client, "jobs/retired");
+  await assert.rejects(new JobHandle(client, "jobs/retired").delete(), {
+    code: "FAILED_PRECONDITION",
+    message: /still runs it/,
+  });
+  await new JobHandle(client, "jobs/retired").pause();
   await retired.close();
-  await assert.rejects(runJob(client, "jobs/retired"), { code: "FAILED_PRECONDITION", message: /no instance/ });
+  await assert.rejects(new JobHandle(client, "jobs/retired").requestRun(), {
+    code: "FAILED_PRECONDITION",
+    message: /no instance/,
+  });
   assert.deepEqual(
     [await names(), await names("jobs/retired/")],
     [["jobs/retired", "jobs/retired/poll"], ["jobs/retired/poll"]],
   );
   for (const name of ["jobs/data", "jobs/lock", "jobs/migration", "jobs/none"])
-    for (const command of [deleteJob, pauseJob]) await assert.rejects(command(client, name), { code: "NOT_FOUND" });
-  await deleteJob(client, "jobs/retired");
+    for (const command of ["delete", "pause"] as const)
+      await assert.rejects(new JobHandle(client, name)[command](), { code: "NOT_FOUND" });
+  await new JobHandle(client, "jobs/retired").delete();
   assert.deepEqual([await names(), await client.kv.count({ prefix: "jobs/retired" })], [["jobs/retired/poll"], 1]);
 });
 
@@ -252,9 +279,9 @@ simulate("deleting a job spares the marker of a one-time task with its name", as
   await job.close();
   await client.kv.delete("cleanup");
   assert.equal(await runOnce(client, "cleanup", () => undefined), true);
-  await deleteJob(client, "cleanup");
+  await new JobHandle(client, "cleanup").delete();
   assert.equal(await runOnce(client, "cleanup", () => undefined), false);
-  assert.equal(await inspectJob(client, "cleanup"), undefined);
+  assert.equal(await new JobHandle(client, "cleanup").inspect(), undefined);
 });
 
 simulate("deleting a job spares keys that only resemble its records", async (world) => {
@@ -264,7 +291,7 @@ simulate("deleting a job spares keys that only resemble its records", async (wor
   await job.close();
   await client.kv.put("search", JSON.stringify({ pattern: "*.ts" }));
   await runOnce(client, "search//job/migration", () => undefined);
-  await deleteJob(client, "search");
+  await new JobHandle(client, "search").delete();
   assert.deepEqual(
     (await client.kv.keys({ prefix: "search" })).map(({ key }) => key),
     ["search", "search//job/migration"],
@@ -277,7 +304,7 @@ simulate("a job is deleted although keys are being created under a nested name",
   await untilLed(client, "mail");
   await job.close();
   const write = operator.faults.holdRequest("KV/Txn");
-  const deleting = deleteJob(operator.client, "mail");
+  const deleting = new JobHandle(operator.client, "mail").delete();
   await write.reached;
   await client.kv.put("mail/outbox/1", "");
   await write.release();
@@ -287,16 +314,16 @@ simulate("a job is deleted although keys are being created under a nested name",
 
 simulate("a paused singleton can be seen, resumed and deleted while it has no instance", async (world) => {
   const client = await world.connect();
-  for (const command of [resumeJob, deleteJob]) {
+  for (const command of ["resume", "delete"] as const) {
     const job = startSingleton(client, "poll", untilAborted);
     await waitFor("the task", () => job.state === "running");
-    await pauseJob(client, "poll", { by: "ann" });
+    await new JobHandle(client, "poll").pause({ by: "ann" });
     await job.close();
     assert.deepEqual(
       (await listJobs(client)).jobs.map(({ name, kind, pause }) => [name, kind, pause?.by]),
       [["poll", "singleton", "ann"]],
     );
-    await command(client, "poll");
+    await new JobHandle(client, "poll")[command]();
     assert.equal(await client.kv.count({ prefix: "poll" }), 0);
   }
 });
@@ -307,10 +334,10 @@ simulate("a slot of a pause counts as missed if no instance was there to skip it
   const deploy = () => startSchedule(client, "report", "*/10 * * * * *", () => runs++).on("warning", () => undefined);
   const first = deploy();
   await waitFor("a run", () => runs === 1);
-  await pauseJob(client, "report");
+  await new JobHandle(client, "report").pause();
   await first.close();
   await sleep(32_000);
-  await resumeJob(client, "report");
+  await new JobHandle(client, "report").resume();
   await using _second = deploy();
   await sleep(3000);
   assert.equal(runs, 2);
@@ -322,12 +349,12 @@ simulate("ten minutes without a failure end the consecutive failures of a single
   const client = await world.connect();
   const earlier = { state: "failed", startedAt: new Date(client.clock.wallMs() - 11 * 60_000), durationMs: 1, by: "" };
   await client.kv.put("poll//job/history", JSON.stringify({ kind: "singleton", results: [earlier, earlier] }));
-  assert.equal((await inspectJob(client, "poll"))?.consecutiveFailures, 0);
+  assert.equal((await new JobHandle(client, "poll").inspect())?.consecutiveFailures, 0);
   let starts = 0;
   const body = (context: { readonly signal: AbortSignal }) => (++starts === 1 ? assert.fail() : untilAborted(context));
   await using _job = startSingleton(client, "poll", body).on("failure", () => undefined);
   await waitFor("the restart", () => starts === 2);
-  const { results, consecutiveFailures } = (await inspectJob(client, "poll"))!;
+  const { results, consecutiveFailures } = (await new JobHandle(client, "poll").inspect())!;
   assert.deepEqual([results.length, consecutiveFailures], [3, 1]);
   assert.match(await registry.metrics(), /job_repeated_failures_total\{kind="singleton"\} 0\n/);
 });
@@ -335,14 +362,17 @@ simulate("ten minutes without a failure end the consecutive failures of a single
 simulate("a result that only the schedule's record has ends the failures of its history", async (world) => {
   const client = await world.connect();
   const job = startSchedule(client, "report", everySecond, () => assert.fail()).on("failure", () => undefined);
-  await waitFor("two failures", async () => (await inspectJob(client, "report"))?.consecutiveFailures === 2);
+  await waitFor(
+    "two failures",
+    async () => (await new JobHandle(client, "report").inspect())?.consecutiveFailures === 2,
+  );
   await job.close();
   await sleep(5000);
   // What the leader writes after a rollback to an SDK that keeps no history.
   const record = JSON.parse((await client.kv.get("report"))!.value);
   const [startedAt, finishedAt] = [500, 0].map((agoMs) => new Date(client.clock.wallMs() - agoMs));
   await client.kv.put("report", JSON.stringify({ ...record, outcome: "done", startedAt, finishedAt }));
-  const { results, consecutiveFailures } = (await inspectJob(client, "report"))!;
+  const { results, consecutiveFailures } = (await new JobHandle(client, "report").inspect())!;
   assert.deepEqual([results.map(({ state }) => state), consecutiveFailures], [["done", "failed", "failed"], 0]);
 });
 
@@ -351,7 +381,10 @@ simulate("a command whose write gets no response in time rejects with a timeout"
   await using _job = startSchedule(worker, "report", yearly, () => undefined);
   await untilLed(worker, "report");
   const write = operator.faults.holdResponse("KV/Txn");
-  await assert.rejects(pauseJob(operator.client, "report", { timeout: "1s" }), { code: "TIMEOUT", outcome: "unknown" });
+  await assert.rejects(new JobHandle(operator.client, "report").pause({ timeout: "1s" }), {
+    code: "TIMEOUT",
+    outcome: "unknown",
+  });
   await write.release();
 });
 
@@ -361,7 +394,7 @@ simulate("a request whose response is lost is not sent again", async (world) => 
   await using _job = startSchedule(worker, "report", yearly, () => runs++);
   await untilLed(worker, "report");
   const write = operator.faults.holdResponse("KV/Txn");
-  const rejected = assert.rejects(runJob(operator.client, "report"), { outcome: "unknown" });
+  const rejected = assert.rejects(new JobHandle(operator.client, "report").requestRun(), { outcome: "unknown" });
   await waitFor("the run", () => runs === 1);
   write.drop();
   await rejected;
