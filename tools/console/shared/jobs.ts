@@ -1,4 +1,4 @@
-// Request and response types of the jobs API. Times are ISO 8601, by the clock of whoever wrote them.
+// Request and response types of the jobs API. Times are ISO 8601, from the clock of the process that wrote them.
 import type { HolderIdentity } from "./coordination.ts";
 
 /** A pause, or a request for a run. */
