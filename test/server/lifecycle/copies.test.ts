@@ -67,8 +67,13 @@ async function copyFollower(cluster: Machines, variant: Variant) {
 /** If the leader's probe times out, a corrupt copy with new URLs is rejected and exits. A supervisor would restart it. */
 async function untilRecognized(copy: Machine): Promise<void> {
   const rejection = /FAILED.*its registered peer URLs are/;
-  await copy.untilLog(new RegExp(`${copyLine.source}|${rejection.source}`));
-  if (rejection.test(copy.log)) void copy.start();
+  const keepsRunning = async () => {
+    await copy.untilLog(new RegExp(`${copyLine.source}|${rejection.source}`));
+    const isRejected = rejection.test(copy.log);
+    if (isRejected) void copy.start();
+    return !isRejected;
+  };
+  await waitFor("the copy is recognized", keepsRunning, 120_000);
   await copy.untilLog(copyLine);
 }
 
