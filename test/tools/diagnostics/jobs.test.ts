@@ -33,12 +33,15 @@ eachTarget((world) => {
       return runs.map((run) => run?.state).join() === "running,failed,done";
     });
     await waitFor("the doctor's finding", async () =>
-      (await runDoctor(client, { timeoutMs: 30_000 })).some(({ code }) => code === "schedule.timedOut"),
+      (await runDoctor(client, { timeoutMs: 30_000 })).some(
+        ({ code, values }) => code === "schedule.timedOut" && values["name"] === `${prefix}limited`,
+      ),
     );
     await limited.close();
     const { signal } = new AbortController();
     const findingsAfter = async (minutes: number) =>
       (await findRecordedJobs(client, [`${prefix}limited`], signal)).jobs
+        .filter(({ info }) => info.name.startsWith(prefix))
         .flatMap((job) => checkJob(job, Date.now() + minutes * 60_000))
         .map(({ code, values }) => `${code} ${String(values["name"]).slice(prefix.length)}`)
         .sort();
