@@ -2,6 +2,7 @@
 import { z } from "zod";
 import { JobHandle, type JobInfo, type JobOrder, maxJobResults } from "../../../recipes/internal.ts";
 import { formatLeaseId } from "../../../sdk/internal.ts";
+import { errorText } from "../../diagnostics/doctor/jobs.ts";
 import { ApiError } from "../http/api-error.ts";
 import type { Route } from "../http/routes.ts";
 import { nonEmptyString, validate } from "../http/validate.ts";
@@ -77,10 +78,10 @@ function toRow(job: JobInfo): JobRow {
     runningSince: job.running?.startedAt.toJSON(),
     pause: job.pause && toOrderRow(job.pause),
     request: job.request && toOrderRow(job.request),
-    results: job.results.map(({ startedAt, error, ...result }) => ({
+    results: job.results.map((result) => ({
       ...result,
-      startedAt: startedAt.toJSON(),
-      error: [error?.name, error?.code].filter((part) => part !== undefined).join(" ") || undefined,
+      startedAt: result.startedAt.toJSON(),
+      error: errorText(result) || undefined,
     })),
     failures: job.consecutiveFailures,
     mayHaveMoreFailures: job.results.length >= maxJobResults && job.results.every(({ state }) => state !== "done"),
