@@ -17,6 +17,7 @@ import { checkCallOptions } from "../../sdk/internal/options.ts";
 import { createDeadlineSignal, type DeadlineSignal, formatLeaseId, toMs } from "../../sdk/internal.ts";
 import { OwnershipLostError, reasonOf } from "../errors.ts";
 import { keepTrying } from "../internal/background.ts";
+import { describeFailure } from "../internal/describe-failure.ts";
 import { anySignal, isRetryable, retryWithLimit, type WaitDeadline, waitForCluster } from "../internal/waiting.ts";
 import { lenientText } from "../ownership/contenders.ts";
 import { rejectElseWrites } from "../ownership/guarded-commit.ts";
@@ -30,6 +31,7 @@ export interface Claim {
   readonly layout: QueueLayout;
   readonly session: Session;
   /** Create revision of the claim. */
+  readonly revision: bigint;
   readonly token: bigint;
   /** Reports that the item is no longer held. Idempotent. */
   readonly end: () => void;
@@ -56,9 +58,9 @@ const maxReason = 1000;
 /** Ten years. */
 const maxDelayMs = 315_360_000_000;
 
-/** Converts and validates the option `delay`. */
+/** Converts and validates the option `delay`. A negative number, as from `dueMs - Date.now()`, means now. */
 export function toDelayMs(delay: Duration): number {
-  const ms = toMs(delay, "delay");
+  const ms = toMs(typeof delay === "number" ? Math.max(delay, 0) : delay, "delay");
   if (ms > maxDelayMs) throw new InvalidArgumentError(`invalid delay: expected at most ${maxDelayMs} ms, got ${ms}`);
   return ms;
 }
@@ -82,7 +84,10 @@ export class QueueItem<T = string> implements AsyncDisposable {
   readonly priority: number;
   /** Delivery number, starting at 1. Deliveries that ended with {@link release} are not counted. */
   readonly attempt: number;
-  /** Fencing token for writes to external resources. Increases with every delivery of the item. Other items can have the same. */
+  /**
+   * Fencing token for writes to external resources. Each delivery of the queue has its own, which is higher than those of
+   * the items that were claimed before. It is not a revision, so do not compare it with the token of a lock.
+   */
   readonly token: bigint;
   readonly #context: QueueContext;
   readonly #claim: Claim;
@@ -186,7 +191,7 @@ export class QueueItem<T = string> implements AsyncDisposable {
   /**
    * Reports a failed attempt. The item is redelivered with exponential backoff, or dead-lettered after `retry.maxAttempts`.
    *
-   * @param reason Stored with the item, truncated to 1000 characters.
+   * @param reason Stored with the item, truncated to 1000 characters. Of the causes of an error, only the names and codes are stored.
    * @throws {OwnershipLostError} The claim was lost.
    */
   async fail(
@@ -253,7 +258,7 @@ export class QueueItem<T = string> implements AsyncDisposable {
 
   /** @internal Returns a transaction condition that holds only while this delivery's claim exists. */
   ifOwner(): Compare {
-    return compare(this.#claimKey).createRevision("==", this.token);
+    return compare(this.#claimKey).createRevision("==", this.#claim.revision);
   }
 
   /** @internal Dead-letters the item immediately, for failures that a redelivery cannot fix. */
@@ -371,9 +376,8 @@ export class QueueItem<T = string> implements AsyncDisposable {
     // The handler failed without crashing the process, so the item is no longer suspected of causing crashes.
     const record = { ...this.#claim.record, failures: this.attempt, isSuspect: false, undecodableSinceMs: undefined };
     const key = dueMs === undefined ? layout.deadLetterKey(record) : layout.delayedKey(dueMs, record);
-    const text = reason instanceof Error ? `${reason.name}: ${reason.message}` : reasonOf(reason);
     // The default codec rejects lone surrogates, which a truncated text may contain.
-    const putReason = op.put(layout.reasonKey(record), text.slice(0, maxReason), { codec: lenientText });
+    const putReason = op.put(layout.reasonKey(record), describeFailure(reason, maxReason), { codec: lenientText });
     const txn = this.#context.client.txn().then(...layout.store(key, record, value), putReason);
     await this.#settle("fail", options, (deadline) => this.#commit("fail", txn, deadline));
   }
@@ -422,7 +426,7 @@ export class QueueItem<T = string> implements AsyncDisposable {
       if (successor !== undefined && (await successor.commitWith(settling).catch(onJointFailure))) return "settled";
       if ((await settling.commit({ signal: limit })).succeeded) return "settled";
       const [claim] = await this.#context.client.kv.keys(this.#claimKey, { signal: limit.signal });
-      if (claim?.createRevision === this.token) return "held";
+      if (claim?.createRevision === this.#claim.revision) return "held";
       // The claim also disappears with its lease, which the session may not have noticed yet.
       if (
         this.#unconfirmed.size > 0 &&

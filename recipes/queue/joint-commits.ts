@@ -5,7 +5,8 @@ import type { Client, Op, Txn, TxnResult } from "../../sdk/index.ts";
 import { runDetached } from "../../sdk/internal/async-context.ts";
 import { isUnconfirmed } from "../errors.ts";
 import type { Session } from "../session/session.ts";
-import type { PendingClaim } from "./pending-claim.ts";
+import type { Outcome, PendingClaim } from "./pending-claim.ts";
+import { maxClaimsPerTxn } from "./token.ts";
 
 type AnyTxn = Txn<readonly Op<unknown>[], readonly Op<unknown>[]>;
 
@@ -21,7 +22,7 @@ interface Batch {
 }
 
 /** A pair has up to 8 operations, and the default of `--max-txn-ops` is 128. */
-const maxPairs = 15;
+const maxPairs = Math.min(15, maxClaimsPerTxn);
 /**
  * A batch that is not full waits while this many are in flight. Otherwise workers that have once fallen out of step would
  * keep sending one pair each.
@@ -71,14 +72,17 @@ export class JointCommits {
       .txn()
       .if(...acknowledgements.flatMap(({ compares }) => compares))
       .then(...acknowledgements.flatMap(({ success }) => success), claiming.asOp());
+    const report = (outcome: Outcome): void => {
+      for (const [position, claim] of claims.entries()) claim.onJointOutcome(outcome, position);
+    };
     this.#inFlight += 1;
     try {
       const { succeeded, revision, responses } = await txn.commit({ signal: session.ended });
       const isClaimed = succeeded && (responses.at(-1) as TxnResult<[], []>).succeeded;
-      for (const claim of claims) claim.onJointOutcome(isClaimed ? revision : "notApplied");
+      report(isClaimed ? revision : "notApplied");
       return succeeded;
     } catch (error) {
-      for (const claim of claims) claim.onJointOutcome(isUnconfirmed(error) ? "unknown" : "notApplied");
+      report(isUnconfirmed(error) ? "unknown" : "notApplied");
       throw error;
     } finally {
       this.#inFlight -= 1;

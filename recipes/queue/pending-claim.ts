@@ -10,6 +10,7 @@ import type { QueueContext } from "./context.ts";
 import type { Candidate } from "./finder.ts";
 import type { Claim } from "./item.ts";
 import { type QueueLayout, recordText } from "./layout.ts";
+import { deliveryToken } from "./token.ts";
 
 export interface ClaimOptions {
   readonly layout: QueueLayout;
@@ -22,7 +23,7 @@ export interface ClaimOptions {
 }
 
 /** A number is the revision that has created the claim. */
-type Outcome = bigint | "notApplied" | "unknown";
+export type Outcome = bigint | "notApplied" | "unknown";
 
 export class PendingClaim {
   readonly candidate: Candidate;
@@ -38,6 +39,8 @@ export class PendingClaim {
   readonly #mark: string;
   /** Of the joint commit, or `unknown` after any request without a response. */
   #outcome: Outcome | undefined;
+  /** In the joint commit. It is kept for a request of its own, because the joint commit may be applied first. */
+  #position = 0;
   #claim: Claim | undefined;
 
   constructor(context: QueueContext, candidate: Candidate, ifNext: readonly Compare[], options: ClaimOptions) {
@@ -58,8 +61,9 @@ export class PendingClaim {
     ];
   }
 
-  onJointOutcome(outcome: Outcome): void {
+  onJointOutcome(outcome: Outcome, position: number): void {
     this.#outcome = outcome;
+    this.#position = position;
   }
 
   /** `unknown` means that a late request may still claim the item. */
@@ -78,13 +82,13 @@ export class PendingClaim {
    * closed, so that no claimed item goes unnoticed.
    */
   async attempt(): Promise<void> {
-    if (typeof this.#outcome === "bigint") this.#onToken(this.#outcome);
-    else if (this.#outcome !== "notApplied") this.#onToken(await this.#send(this.ifNext));
+    if (typeof this.#outcome === "bigint") this.#onClaimed(this.#outcome);
+    else if (this.#outcome !== "notApplied") this.#onClaimed(await this.#send(this.ifNext));
   }
 
   /** Like {@link attempt}, whether or not the item is next. */
   async claimAnyway(): Promise<void> {
-    this.#onToken(await this.#send([]));
+    this.#onClaimed(await this.#send([]));
   }
 
   /** Reports that no further request is sent. */
@@ -92,7 +96,7 @@ export class PendingClaim {
     if (this.#claim === undefined) this.#options.end();
   }
 
-  /** Returns the token, if the item is ours. */
+  /** Returns the create revision of the claim, if the item is ours. */
   async #send(ifNext: readonly Compare[]): Promise<bigint | undefined> {
     const { client, name } = this.#context;
     const { layout, session } = this.#options;
@@ -111,10 +115,11 @@ export class PendingClaim {
     return undefined;
   }
 
-  #onToken(token: bigint | undefined): void {
-    if (token === undefined) return;
+  #onClaimed(revision: bigint | undefined): void {
+    if (revision === undefined) return;
     const { kv, record } = this.candidate;
     const { layout, session, end } = this.#options;
-    this.#claim = { record, value: kv.value, layout, session, token, end };
+    const token = deliveryToken(revision, this.#position);
+    this.#claim = { record, value: kv.value, layout, session, revision, token, end };
   }
 }

@@ -80,7 +80,7 @@ export interface AddOptions extends CallOptions {
   readonly id?: string | undefined;
   /** An integer from 0 to 99999; lower values are delivered first. Default: 100. */
   readonly priority?: number;
-  /** Minimum time before delivery, measured by the producer's and consumers' clocks. Default: none. */
+  /** Minimum time before delivery, measured by the producer's and consumers' clocks. A negative number means now. Default: none. */
   readonly delay?: Duration;
 }
 

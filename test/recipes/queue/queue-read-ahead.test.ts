@@ -165,7 +165,12 @@ simulate("items that were claimed together are redelivered in order after a cras
   );
   consumer.on("warning", () => undefined);
   await waitFor("all workers hang", () => tokens.length === 10);
-  assert(new Set(tokens).size < 5, "the items were claimed together");
+  const claims = await client.kv.keys({ prefix: "jobs//claims/" });
+  assert(new Set(claims.map(({ createRevision }) => createRevision)).size < 5, "the items were claimed together");
+  assert.deepEqual(
+    tokens,
+    [...new Set(tokens)].sort((a, b) => Number(a - b)),
+  );
   await client.lease.revoke(session.id);
   await assertDelivers(queue, numbered(130).slice(100));
 });

@@ -3,6 +3,7 @@
 import assert from "node:assert/strict";
 import { Counter, Queue, type QueueItem, Topic } from "../../../../recipes/index.ts";
 import { op, QuorateError } from "../../../../sdk/index.ts";
+import type { SimCluster } from "../sim-cluster.ts";
 import { type App, valuesOf, type Workload } from "./app.ts";
 
 /** What callers were told about their operations. One that is pending when its process crashes stays `unknown`. */
@@ -34,12 +35,37 @@ export class Outcomes {
   }
 }
 
+/** Checks that no two deliveries of a queue share a token, and that each delivery of an item has a higher one. */
+class DeliveryTokens {
+  readonly #valueByToken = new Map<bigint, string>();
+  readonly #latestByValue = new Map<string, bigint>();
+  readonly #cluster: SimCluster;
+
+  constructor(cluster: SimCluster) {
+    this.#cluster = cluster;
+  }
+
+  record({ value, token, signal }: QueueItem<string>): void {
+    const other = this.#valueByToken.get(token);
+    if (other !== undefined) this.#cluster.fail(`${other} and ${value} were both delivered with token ${token}`);
+    this.#valueByToken.set(token, value);
+    // A paused process can start a delivery that it has already lost.
+    if (signal.aborted) return;
+    const latest = this.#latestByValue.get(value) ?? 0n;
+    if (token < latest) this.#cluster.fail(`token ${token} of ${value} follows ${latest}`);
+    this.#latestByValue.set(value, token);
+  }
+}
+
+const emptyQueue = { ready: 0, delayed: 0, claimed: 0, deadLetters: 0 };
+
 const waitOf = (app: App) => ({ timeout: app.pick([500, 3000, 30_000]) });
 
 export const queue: Workload = (cluster) => {
   const { note, scheduler } = cluster.world;
   const outcomes = new Outcomes();
   const delivered = new Set<string>();
+  const tokens = new DeliveryTokens(cluster);
   let keyLayout: "prefix" | "go" | undefined;
   const open = (app: App) =>
     new Queue(app.client, "queue", {
@@ -62,6 +88,7 @@ export const queue: Workload = (cluster) => {
   /** Unlike with a consumer, the item stays claimed if the caller does not repeat a call that has failed. */
   async function take(app: App, queue: Queue): Promise<void> {
     const item = await queue.take({ timeout: 1000 });
+    tokens.record(item);
     await app.retry(async () => item.isSettled || handle(app, item));
   }
 
@@ -87,14 +114,54 @@ export const queue: Workload = (cluster) => {
     async run(app) {
       const queue = open(app);
       const producing = app.repeat(1500, () => produce(app, queue));
+      const consume = (item: QueueItem<string>): Promise<void> => {
+        tokens.record(item);
+        return handle(app, item);
+      };
       if (app.host === "c") await app.repeat(500, () => take(app, queue));
-      else queue.consume((item) => handle(app, item), { concurrency: 2 }).on("failure", () => undefined);
+      else queue.consume(consume, { concurrency: 2 }).on("failure", () => undefined);
       await producing;
     },
     async verify(app) {
-      const empty = { ready: 0, delayed: 0, claimed: 0, deadLetters: 0 };
-      await app.eventually(async () => assert.deepEqual(await open(app).inspect(), empty));
+      await app.eventually(async () => assert.deepEqual(await open(app).inspect(), emptyQueue));
       outcomes.verify(valuesOf(cluster, "data/queue"));
+    },
+  };
+};
+
+/** Bursts of items whose handlers return at once, so that acknowledgements and claims share transactions. */
+export const backlog: Workload = (cluster) => {
+  const tokens = new DeliveryTokens(cluster);
+  const confirmed: string[] = [];
+  const delivered = new Set<string>();
+  let bursts = 0;
+  const open = (app: App) => new Queue(app.client, "backlog", { ...app.options, retry: { maxAttempts: 1000 } });
+
+  async function produce(app: App, queue: Queue): Promise<void> {
+    const burst = bursts++;
+    const values = Array.from({ length: 40 }, (_, index) => `item-${burst}-${index}`);
+    await queue.addAll(values, waitOf(app));
+    confirmed.push(...values);
+  }
+
+  function handle(item: QueueItem<string>): void {
+    tokens.record(item);
+    delivered.add(item.value);
+  }
+
+  return {
+    run(app) {
+      const queue = open(app);
+      queue.consume(handle, { concurrency: 8 }).on("failure", () => undefined);
+      return app.repeat(8000, () => produce(app, queue));
+    },
+    async verify(app) {
+      await app.eventually(async () => assert.deepEqual(await open(app).inspect(), emptyQueue));
+      assert.deepEqual(
+        confirmed.filter((value) => !delivered.has(value)),
+        [],
+        "items were lost",
+      );
     },
   };
 };

@@ -1,4 +1,4 @@
-import { counter, queue, topic } from "./delivery.ts";
+import { backlog, counter, queue, topic } from "./delivery.ts";
 import { registry } from "./discovery.ts";
 import { barrier, jobs } from "./jobs.ts";
 import { kv } from "./kv.ts";
@@ -21,6 +21,7 @@ export const workloads = {
   crowds,
   shards,
   kinds: mixedKinds,
+  backlog,
 };
 export type WorkloadName = keyof typeof workloads;
 export const workloadNames = Object.keys(workloads) as WorkloadName[];
