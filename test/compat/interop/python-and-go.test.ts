@@ -23,8 +23,8 @@ const shellArgs = (commands: string): string[] => [
 ];
 const timeoutMs = 120_000;
 
-async function runExample(t: TestContext, command: string, address: string): Promise<void> {
-  await using cluster = new SecureCluster();
+/** Starts `cluster`, and creates the guide's application on it. */
+async function createApplication(t: TestContext, cluster: SecureCluster) {
   await cluster.start(1, []);
   const pkiDir = join(cluster.dir, "m1", "pki");
   const cwd = tempDir(t);
@@ -32,7 +32,12 @@ async function runExample(t: TestContext, command: string, address: string): Pro
   const runOnMember = (commands: string) =>
     mustRun("bash", shellArgs(commands), { cwd, env: { ...env, QUORATECTL_PKI_DIR: pkiDir }, timeoutMs });
   await runOnMember(block("app create"));
+  return { pkiDir, cwd, env, runOnMember };
+}
 
+async function runExample(t: TestContext, command: string, address: string): Promise<void> {
+  await using cluster = new SecureCluster();
+  const { pkiDir, cwd, env, runOnMember } = await createApplication(t, cluster);
   const root = leafFileOf(pkiDir, "root");
   const tls = { caFile: caFileOf(pkiDir, "client"), certFile: root, keyFile: root };
   await using client = await connect({
@@ -86,18 +91,96 @@ async function runExample(t: TestContext, command: string, address: string): Pro
   assert.match(program.stderr, /lost the lease/);
 }
 
-test("the guide's Python program works with exported credentials", requires("python3"), async (t) => {
+function pythonCommand(t: TestContext, source: string): string {
   const file = join(tempDir(t), "main.py");
-  writeFileSync(file, block("import etcd3gw"));
-  await runExample(t, `"${pythonWith("etcd3gw")}" -u "${file}"`, "10.0.0.7:8080");
-});
+  writeFileSync(file, source);
+  return `"${pythonWith("etcd3gw")}" -u "${file}"`;
+}
 
-test("the guide's Go program works with exported credentials", requires("go"), async (t) => {
+async function goCommand(t: TestContext, source: string): Promise<string> {
   const cwd = join(tempDir(t), "module");
   mkdirSync(cwd);
   // The suite's module pins the versions.
   for (const file of ["go.mod", "go.sum"]) cpSync(join(sources, "go", file), join(cwd, file));
-  writeFileSync(join(cwd, "main.go"), block("package main"));
+  writeFileSync(join(cwd, "main.go"), source);
   await mustRun("go", ["build", "-o", "program", "."], { cwd, timeoutMs: 900_000 });
-  await runExample(t, `"${join(cwd, "program")}"`, "10.0.0.8:8080");
+  return `"${join(cwd, "program")}"`;
+}
+
+const python = block("import etcd3gw");
+const go = block("package main");
+
+test("the guide's Python program works with exported credentials", requires("python3"), async (t) => {
+  await runExample(t, pythonCommand(t, python), "10.0.0.7:8080");
+});
+
+test("the guide's Go program works with exported credentials", requires("go"), async (t) => {
+  await runExample(t, await goCommand(t, go), "10.0.0.8:8080");
+});
+
+/** Runs a program whose callers print "+" after they have acquired a lock, and "-" before they release it. */
+async function traceHolders(t: TestContext, command: string): Promise<string> {
+  await using cluster = new SecureCluster();
+  const { cwd, env } = await createApplication(t, cluster);
+  const { stdout } = await mustRun("bash", shellArgs(`${block("cert export")}exec ${command}`), {
+    cwd,
+    env,
+    timeoutMs,
+  });
+  return stdout.slice(stdout.indexOf("+"));
+}
+
+function replaced(source: string, pattern: string | RegExp, replacement: string): string {
+  const result = source.replace(pattern, replacement);
+  assert.notEqual(result, source, `the example has no ${pattern}`);
+  return result;
+}
+
+const pythonCallers = `
+def work():
+    for _ in range(3):
+        with lock("locks/report"):
+            os.write(1, b"+")
+            time.sleep(0.1)
+            os.write(1, b"-")
+
+child = os.fork()
+threads = [threading.Thread(target=work) for _ in range(4)]
+for thread in threads: thread.start()
+for thread in threads: thread.join()
+if child: os.waitpid(child, 0)
+`;
+
+test("the Python lock excludes threads and forked workers", requires("python3"), async (t) => {
+  const source = replaced(python, /# Take a lock.*/s, pythonCallers);
+  assert.equal(await traceHolders(t, pythonCommand(t, source)), "+-".repeat(24));
+
+  const sharing = replaced(source, "    lease = grant(ended)\n", "    lease = shared\n");
+  const mutant = replaced(sharing, "        lease.revoke()\n", "\nshared = grant(threading.Event())\n");
+  assert.match(await traceHolders(t, pythonCommand(t, mutant)), /\+\+/, "a shared lease goes unnoticed");
+});
+
+const goCallers = `var callers sync.WaitGroup
+	for range 8 {
+		callers.Go(func() {
+			for range 3 {
+				check(withLock(ctx, client, "locks/report", func() {
+					fmt.Print("+")
+					time.Sleep(100 * time.Millisecond)
+					fmt.Print("-")
+				}))
+			}
+		})
+	}
+	callers.Wait()
+}
+`;
+
+test("the Go lock excludes goroutines", requires("go"), async (t) => {
+  const source = replaced(replaced(go, '"time"', '"time"\n"sync"'), /\/\/ Take a lock.*/s, goCallers);
+  assert.equal(await traceHolders(t, await goCommand(t, source)), "+-".repeat(24));
+
+  const sharing = replaced(source, "NewMutex(session, name)", "NewMutex(shared, name)");
+  const mutant = `${replaced(sharing, "// Register.", "shared = session")}var shared *concurrency.Session\n`;
+  assert.match(await traceHolders(t, await goCommand(t, mutant)), /\+\+/, "a shared session goes unnoticed");
 });
