@@ -2,6 +2,7 @@
 // that were published but are neither passed nor retained have expired.
 
 import { bytesCodec, type Client, compare, type KeyInfo, op, QuorateError } from "../../sdk/index.ts";
+import { suggestCommand } from "../internal/suggest-command.ts";
 import { readTxn, retry, type WaitDeadline } from "../internal/waiting.ts";
 import { isChildKey, lenientText } from "../ownership/contenders.ts";
 
@@ -34,6 +35,7 @@ interface Positions {
   readonly now: Cursor;
 }
 
+/** @throws {QuorateError} `FUTURE_REVISION` if the stored position is one of another history. */
 export async function readPositions(
   client: Client,
   topic: string,
@@ -56,7 +58,29 @@ export async function readPositions(
   const [, position, countText] = /^(\d+) (\d+)$/.exec(savedCount?.value ?? "") ?? [];
   // If the position was edited, its count is unknown. The total cannot report a false loss, and the backlog corrects it.
   const count = position === saved.value ? Number(countText) : total;
-  return { stored: { position: BigInt(saved.value), count, modRevision: saved.modRevision }, oldest, now };
+  const cursor = { position: BigInt(saved.value), count };
+  if (isOfAnotherHistory(cursor, saved, published)) {
+    const remedy = suggestCommand(client, "del", positionKey(topic, reader));
+    throw new QuorateError(
+      "FUTURE_REVISION",
+      `failed to read topic ${topic}: position ${cursor.position} of reader ${reader} was copied from another cluster, ` +
+        `so the reader could skip messages. To start it again where its option \`from\` says, run: ${remedy}`,
+    );
+  }
+  return { stored: { ...cursor, modRevision: saved.modRevision }, oldest, now };
+}
+
+/** Returns whether no reader of this cluster can have stored `cursor` in the key `saved`. */
+function isOfAnotherHistory({ position, count }: Cursor, saved: KeyInfo, published: KeyInfo | undefined): boolean {
+  // A position is stored after its revision.
+  if (position >= saved.modRevision) return true;
+  // It has passed more messages than were counted, all before the first. If the counter was deleted, it is the newer key.
+  return (
+    published !== undefined &&
+    count > published.version &&
+    position < published.createRevision &&
+    published.createRevision <= saved.createRevision
+  );
 }
 
 export const storeCursor = (client: Client, topic: string, reader: string, { position, count }: Cursor) =>

@@ -175,7 +175,7 @@ export class TopicReader<T = string> implements AsyncIterableIterator<TopicMessa
    *
    * @throws {TimeoutError} `timeout` (default: none) elapsed. `AbortError` if `signal` aborted. The reader stays
    *   usable and no message is skipped.
-   * @throws {QuorateError} `FUTURE_REVISION` if the position is ahead of the store, which happens after a snapshot restore.
+   * @throws {QuorateError} `FUTURE_REVISION` if the position is of another history, as after a copy from another cluster.
    *   `MESSAGES_MISSED` or `CODEC` without `onMissed` or `onInvalid`. The reader then keeps its position.
    */
   async next(options?: CallOptions): Promise<IteratorResult<TopicMessage<T>, undefined>> {

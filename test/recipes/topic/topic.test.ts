@@ -21,6 +21,43 @@ async function take<T>(reader: TopicReader<T>, count: number): Promise<readonly 
 }
 
 eachTarget((world) => {
+  test("a reader rejects a position that was copied from another cluster", async () => {
+    const client = await world.connect();
+    const { revision } = await client.kv.put(`${world.prefix()}start`, "");
+    // The position is ahead of this cluster until its revision catches up, or it is behind from the start.
+    for (const position of [revision + 10n, 1n]) {
+      const name = `${world.prefix()}copy`;
+      await client.kv.put(`${name}/counts/index`, `${position} 57`);
+      await client.kv.put(`${name}/published/count`, "");
+      await client.kv.put(`${name}/readers/index`, String(position));
+      const topic = new Topic(client, name);
+      for (let index = 0; index < 20; index++) await topic.publish(String(index));
+      const message = /copied from another cluster.*quorate del \S*copy\/readers\/index/;
+      await assert.rejects(topic.read({ name: "index" }).next(), { code: "FUTURE_REVISION", message });
+
+      await client.kv.delete(`${name}/readers/index`);
+      await using reader = topic.read({ name: "index", from: "oldest" });
+      assert.deepEqual(await take(reader, 2), ["0", "1"]);
+    }
+  });
+
+  test("a reader keeps its own position when the other keys of its topic are deleted", async () => {
+    const client = await world.connect();
+    for (const deleted of ["published/", ""]) {
+      const name = `${world.prefix()}cleared`;
+      const topic = new Topic(client, name);
+      const running = topic.read({ name: "index", from: "oldest" });
+      for (const value of "abc") await topic.publish(value);
+      await take(running, 3);
+      await client.kv.delete({ prefix: `${name}/${deleted}` });
+      for (const value of "de") await topic.publish(value);
+      await take(running, 2);
+      await running.close();
+      await using restarted = topic.read({ name: "index" });
+      assert.deepEqual(await take(restarted, 1), ["e"]);
+    }
+  });
+
   test("every reader gets every message, in the same order, whoever published it", async () => {
     const clients = [await world.connect(), await world.connect(), await world.connect()];
     const name = `${world.prefix()}prices`;
