@@ -49,7 +49,10 @@ export {
 export { findLocks, findLocksBelow, type NameRead, readLock } from "./inspect/lock-scan.ts";
 export { maxScannedNames, NameScan } from "./inspect/name-scan.ts";
 export { type QueueClaim, type QueueState, readQueueState } from "./inspect/queue-state.ts";
+export { describeRecipe, matchRecord, type RecipeRef, type RecordMatch } from "./inspect/record-match.ts";
+export { type RecipeKind, recipes as recipeTable, type Tie } from "./inspect/record-table.ts";
 export { isOwnerFailing, shardStatusOf } from "./inspect/shard-status.ts";
+export { confirmRecipe, countRecords, identifyRecord } from "./inspect/stored-records.ts";
 export { isAllowed } from "./internal/denied-lease.ts";
 export { readLeases } from "./internal/read-leases.ts";
 export { retryRead, timeLimit, waitForCluster } from "./internal/waiting.ts";

@@ -2,6 +2,7 @@ import { abuseMutants } from "./abuse.ts";
 import { appMutants } from "./apps.ts";
 import { consoleMutants } from "./console.ts";
 import { discoveryMutants } from "./discovery.ts";
+import { importMutants } from "./imports.ts";
 import { copyMutants, membershipMutants } from "./membership.ts";
 import type { Mutant } from "./mutant.ts";
 import { namespaceMutants } from "./namespaces.ts";
@@ -25,6 +26,7 @@ export const allMutants: readonly Mutant[] = [
   ...consoleMutants,
   ...walMutants,
   ...discoveryMutants,
+  ...importMutants,
   ...membershipMutants,
   ...copyMutants,
   ...namespaceMutants,

@@ -6,6 +6,7 @@ import { test } from "node:test";
 import { isLongRun } from "../../support/iterations.ts";
 import { appMutants } from "./apps.ts";
 import { consoleMutants } from "./console.ts";
+import { importMutants } from "./imports.ts";
 import { mutateEach } from "./mutate.ts";
 import { moveMutants, pkiMutants, renewalMutants } from "./pki.ts";
 import { startMutants } from "./start.ts";
@@ -92,6 +93,7 @@ const killers: readonly (readonly [mutant: string, file: string, test: string])[
   ["restore/forced-changes-lineage", "server/backup/force-fence", "the lineage continues"],
   ...appMutants.map(({ name, killedBy: [file, title] }) => [name, `tools/cli/app/${file}`, title] as const),
   ...consoleMutants.map(({ name, killedBy: [file, title] }) => [name, `tools/console/${file}`, title] as const),
+  ...importMutants.map(({ name, killedBy }) => [name, "tools/cli/client/import-records", killedBy] as const),
   ...startMutants.map(({ name, killedBy: [file, title] }) => [name, `server/lifecycle/${file}`, title] as const),
   ...renewalMutants.map(({ name }) => [name, "server/pki/applications", "a member renews only a current"] as const),
   // Each of these runs a cluster.

@@ -1,10 +1,11 @@
 // `import`: writes the keys of a file from `export`, the console, Consul or etcdctl.
 
 import { byteStringFrom } from "../../../server/lib/byte-string.ts";
-import type { ImportKind, ImportResponse } from "../../console/shared/transfer.ts";
+import { type ImportKind, maxExamples, type RecipeName } from "../../console/shared/transfer.ts";
 import { type Entry, InvalidFileError } from "../../console/transfer/entry.ts";
 import { importFormats, maxImportBytes, readImportFile } from "../../console/transfer/import-file.ts";
-import { importKeys } from "../../console/transfer/import-keys.ts";
+import { type ImportResult, importKeys } from "../../console/transfer/import-keys.ts";
+import { judgeRecords, RecordRefusedError } from "../../console/transfer/import-records.ts";
 import type { Command } from "../client/command.ts";
 import { badArguments, CommandError, exitStatus, SilentExit } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";
@@ -22,9 +23,17 @@ export const commands: readonly Command[] = [
       "<file> has at most 256 MiB, and - is standard input. The whole file is checked before the first write. Keys that " +
       "are not in the file stay as they are. A key that another client changes during the import is kept and reported, " +
       "with exit status 7. The keys are not written in one transaction; to resume an interrupted import, run it again.\n\n" +
+      "The records of a recipe, such as the releases of a configuration or the items of a queue, are imported only " +
+      "if the cluster has no others of that recipe, and only where they keep their meaning. Otherwise nothing is written, " +
+      "and the exit status is 3.\n\n" +
       "Example: quorate import config.jsonl --dry-run",
     flags: [
-      flag.boolean("dry-run", "Print what would change, and write nothing"),
+      flag.boolean(
+        "dry-run",
+        `Print what would change, with the first ${maxExamples} keys of each action, and write nothing`,
+      ),
+      flag.boolean("show-values", "With --dry-run, print the start of each value even if the output is not a terminal"),
+      flag.boolean("plain-only", "Skip the records of recipes, and write only the other keys"),
       flag.string("add-prefix", "Prefix to put before every key of the file"),
       flag.string("format", `Format of the file: ${importFormats.join(", ")} (default: from its content)`),
       flag.boolean(
@@ -38,7 +47,13 @@ export const commands: readonly Command[] = [
   },
 ];
 
-type Result = Omit<ImportResponse, "end">;
+const maxRefusals = 10;
+
+interface Pass {
+  readonly recipes: readonly RecipeName[];
+  /** The revision of an earlier comparison. With it, the entries are also written. */
+  readonly until?: number;
+}
 
 const actionTexts: { readonly [Kind in ImportKind]: string } = {
   new: "create",
@@ -50,24 +65,72 @@ const actionTexts: { readonly [Kind in ImportKind]: string } = {
 
 async function run(context: CommandContext): Promise<void> {
   checkOutputFormat(context);
-  const entries = await readFile(context, context.onlyArgument("import takes one file, or - for standard input"));
-  // This sends every value, so it also finds one that is too large for the cluster.
-  const preview = await runPass(context, entries, undefined);
   const isDryRun = context.flags.boolean("dry-run");
-  const isWriting = !isDryRun && preview.counts.new + preview.counts.different > 0;
-  const { counts, examples } = isWriting ? await runPass(context, entries, preview.revision) : preview;
-
+  if (!isDryRun && context.flags.boolean("show-values")) throw badArguments("--show-values needs --dry-run");
+  const path = context.onlyArgument("import takes one file, or - for standard input");
+  const entries = await readFile(context, path);
+  const { preview, recipes } = await checkEntries(context, path, entries);
   const { revision } = preview;
-  const keys = examples.map(({ name, kind }) => ({ key: name, kind }));
-  await print(context, { isDryRun, revisionBefore: revision, counts, examples: keys }, () => {
-    const rows = (Object.keys(counts) as ImportKind[])
-      .filter((kind) => counts[kind] > 0)
-      .map((kind) => [actionTexts[kind], counts[kind], keys.find((example) => example.kind === kind)?.key ?? ""]);
+  const isWriting = !isDryRun && preview.counts.new + preview.counts.different > 0;
+  const result = isWriting ? await runPass(context, entries, { recipes, until: revision }) : preview;
+
+  const { counts, skippedRecords } = result;
+  const examples = result.examples.map(({ id: _, name, ...rest }) => ({ key: name, ...rest }));
+  await print(context, { isDryRun, revisionBefore: revision, counts, skippedRecords, examples }, () => {
     const written = `${counts.new + counts.different} of ${entries.length} keys`;
     const summary = isDryRun ? `Dry run: would write ${written}.` : `Wrote ${written}, after revision ${revision}.`;
-    return (rows.length === 0 ? "" : table(["Action", "Keys", "First key"], rows)) + lines([summary]);
+    return (isDryRun ? changesText(result, showsValues(context)) : "") + countsText(result) + lines([summary]);
   });
   if (counts.newer > 0) throw new SilentExit(exitStatus.conflict);
+}
+
+/** A value may be a secret, which must not reach a log unasked. */
+const showsValues = ({ flags, io }: CommandContext): boolean =>
+  flags.boolean("dry-run") &&
+  (flags.boolean("show-values") || (io.output as Partial<NodeJS.WriteStream>).isTTY === true);
+
+function countsText({ counts, examples, skippedRecords }: ImportResult): string {
+  const rows = (Object.keys(counts) as ImportKind[])
+    .filter((kind) => counts[kind] > 0)
+    .map((kind) => [actionTexts[kind], counts[kind], examples.find((example) => example.kind === kind)?.name ?? ""]);
+  if (skippedRecords > 0) rows.push(["skip (record of a recipe)", skippedRecords, ""]);
+  return rows.length === 0 ? "" : table(["Action", "Keys", "First key"], rows);
+}
+
+function changesText({ counts, examples }: ImportResult, withValues: boolean): string {
+  const rows = examples
+    .filter(({ kind }) => kind === "new" || kind === "different")
+    .map(({ kind, name, storedValue = "", value = "" }) => [
+      actionTexts[kind],
+      name,
+      ...(withValues ? [storedValue, value] : []),
+    ]);
+  if (rows.length === 0) return "";
+  const unlisted = counts.new + counts.different - rows.length;
+  const note = `${unlisted} more would change. The list has the first ${maxExamples} keys of each action.`;
+  const headings = ["Action", "Key", ...(withValues ? ["Stored value", "New value"] : [])];
+  return table(headings, rows) + lines(unlisted > 0 ? [note] : []);
+}
+
+const inputError = (path: string, cause: string): CommandError =>
+  new CommandError(`failed to import ${path === "-" ? "stdin" : path}: ${cause}`, exitStatus.invalidInput);
+
+/** Compares the entries with the cluster. @throws CommandError if a record among them must not be written. */
+async function checkEntries(
+  context: CommandContext,
+  path: string,
+  entries: readonly Entry[],
+): Promise<{ readonly preview: ImportResult } & Pick<Pass, "recipes">> {
+  // This sends every value, so it also finds one that is too large for the cluster.
+  const preview = await runPass(context, entries, { recipes: [] });
+  const { recipes, refusals } = await judgeRecords(await context.client(), preview.tallies, context.callOptions);
+  if (context.flags.boolean("plain-only"))
+    return { recipes, preview: recipes.length === 0 ? preview : await runPass(context, entries, { recipes }) };
+  if (refusals.length === 0) return { recipes, preview };
+  const others = refusals.slice(1, maxRefusals).map((refusal) => `Also, ${refusal}.`);
+  if (refusals.length > maxRefusals) others.push(`${refusals.length - maxRefusals} more recipes are affected.`);
+  const remedy = "Nothing was written. To import only the keys that are no records, pass --plain-only.";
+  throw inputError(path, lines([`${refusals[0]}.`, ...others]) + remedy);
 }
 
 async function readFile(context: CommandContext, path: string): Promise<readonly Entry[]> {
@@ -86,17 +149,15 @@ async function readFile(context: CommandContext, path: string): Promise<readonly
     return file.entries.map((entry) => ({ ...entry, key: prefix + entry.key }));
   } catch (error) {
     if (!(error instanceof InvalidFileError)) throw error;
-    throw new CommandError(
-      `failed to import ${path === "-" ? "stdin" : path}: ${error.message}`,
-      exitStatus.invalidInput,
-    );
+    throw inputError(path, error.message);
   } finally {
     bar.clear();
   }
 }
 
-/** Compares the entries with the cluster. With `until`, the revision of an earlier comparison, it also writes them. */
-async function runPass(context: CommandContext, entries: readonly Entry[], until: number | undefined): Promise<Result> {
+async function runPass(context: CommandContext, entries: readonly Entry[], pass: Pass): Promise<ImportResult> {
+  const { flags } = context;
+  const { until } = pass;
   const client = await context.client();
   const bar = context.progressBar(until === undefined ? "compare" : "import");
   let done = 0;
@@ -104,16 +165,28 @@ async function runPass(context: CommandContext, entries: readonly Entry[], until
     done = count;
     bar.update(done / entries.length, `${done} of ${entries.length} keys`);
   };
-  const maxTxnOps = Number(context.flags.integer("max-txn-ops"));
+  const maxTxnOps = Number(flags.integer("max-txn-ops"));
   if (maxTxnOps < 4) throw badArguments("invalid --max-txn-ops: it must be at least 4");
-  const options = { maxTxnOps, withLeased: context.flags.boolean("leased"), call: context.callOptions, onProgress };
   try {
-    return await importKeys(client, entries, until === undefined ? options : { ...options, until });
+    return await importKeys(client, entries, {
+      ...pass,
+      withLeased: flags.boolean("leased"),
+      isPlainOnly: flags.boolean("plain-only"),
+      isRenamed: flags.string("add-prefix") !== "",
+      withValues: showsValues(context),
+      maxTxnOps,
+      call: context.callOptions,
+      onProgress,
+    });
   } catch (cause) {
-    const state = until === undefined ? "Nothing was written." : "Run the command again to resume.";
+    const isConflict = cause instanceof RecordRefusedError;
+    const resumption = isConflict
+      ? "Another client wrote that key during the import."
+      : "Run the command again to resume.";
+    const state = until === undefined ? "Nothing was written." : resumption;
     const verb = until === undefined ? "compare" : "import";
     const message = `failed to ${verb} the keys after ${done} of ${entries.length}: ${(cause as Error).message}. ${state}`;
-    throw new CommandError(message, exitStatus.error, { cause });
+    throw new CommandError(message, isConflict ? exitStatus.conflict : exitStatus.error, { cause });
   } finally {
     bar.clear();
   }

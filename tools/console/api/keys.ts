@@ -12,6 +12,7 @@ import { watchChanges } from "../keys/changes.ts";
 import { type Children, readChildren } from "../keys/children.ts";
 import { keyId, keyOf, named, textToKey } from "../keys/key-id.ts";
 import { after, intersect, type KeySpan, readKeys, spanOf } from "../keys/key-span.ts";
+import { ownerOf, readPartialRecipe, readRecord, refuseRecord, requireConfirmation } from "../keys/record-guard.ts";
 import { measure, searchNames } from "../keys/search.ts";
 import { readRemaining, readStoredKey } from "../keys/stored-key.ts";
 import { type Root, readableRoots, readableSpans } from "../rbac/readable-roots.ts";
@@ -37,8 +38,9 @@ const putSchema = z.object({
   value: z.object({ text: z.string(), encoding: z.enum(["utf-8", "base64"]) }),
   revision: revisionSchema,
 });
-const deleteSchema = z.object({ key: z.string(), revision: revisionSchema });
-const deleteBatchSchema = z.object({ prefix: z.string(), from: z.string().optional(), revision: revisionSchema });
+const deletionSchema = z.object({ revision: revisionSchema, withRecords: z.boolean().default(false) });
+const deleteSchema = deletionSchema.extend({ key: z.string() });
+const deleteBatchSchema = deletionSchema.extend({ prefix: z.string(), from: z.string().optional() });
 
 export const keyRoutes: readonly Route[] = [
   { method: "GET", path: "/keys/children", read: listChildren },
@@ -134,9 +136,11 @@ async function listKeys(context: RequestContext): Promise<KeyPage> {
 }
 
 async function countPrefix(context: RequestContext): Promise<PrefixSize> {
+  const { client, query, signal } = context;
   const prefix = idIn(context, "prefix");
-  const { count, revision } = await readKeys(context.client, spanOf(prefix), { limit: 0, signal: context.signal });
-  return { ...named(prefix), keys: count, revision };
+  const { count, revision } = await readKeys(client, spanOf(prefix), { limit: 0, signal });
+  const record = query.has("owner") ? await readPartialRecipe(client, prefix, signal) : undefined;
+  return { ...named(prefix), keys: count, revision, ...(record && { owner: ownerOf(record) }) };
 }
 
 function search(context: RequestContext): AsyncIterable<SearchUpdate> {
@@ -189,21 +193,25 @@ async function put({ client, body, signal }: RequestContext): Promise<PutRespons
   const { key: id, name, value, revision } = validate(putSchema, body);
   const key = nonEmpty(id === undefined ? textToKey(name ?? "") : keyOf(id));
   const bytes = Buffer.from(value.text, value.encoding);
+  await refuseRecord(client, key, bytes, signal);
   return { ...named(key), revision: await putGuarded(client, key, bytes, revision, signal) };
 }
 
 async function remove({ client, body, signal }: RequestContext): Promise<object> {
-  const { key, revision } = validate(deleteSchema, body);
-  await deleteGuarded(client, nonEmpty(keyOf(key)), revision, signal);
+  const { key: id, revision, withRecords } = validate(deleteSchema, body);
+  const key = nonEmpty(keyOf(id));
+  requireConfirmation(await readRecord(client, key, signal), withRecords);
+  await deleteGuarded(client, key, revision, signal);
   return {};
 }
 
 async function removeBatch({ client, body, signal }: RequestContext): Promise<DeleteBatchResponse> {
-  const { prefix: id, revision, from } = validate(deleteBatchSchema, body);
+  const { prefix: id, revision, from, withRecords } = validate(deleteBatchSchema, body);
   const prefix = keyOf(id);
   const span = spanOf(prefix);
   const start = from === undefined ? span.from : keyOf(from);
   if (!start.startsWith(prefix)) throw new ApiError("INVALID", "invalid from: expected a key under the prefix");
+  if (from === undefined) requireConfirmation(await readPartialRecipe(client, prefix, signal), withRecords);
   const { next, ...done } = await deleteBatch(client, { ...span, from: start }, revision, signal);
   return { ...done, ...(next === undefined ? {} : { next: keyId(next) }) };
 }

@@ -1,5 +1,6 @@
 // Reads a key with its metadata and remaining lease TTL.
 
+import { identifyRecord } from "../../../recipes/internal.ts";
 import { bytesCodec, type Client, type KeyValue } from "../../../sdk/index.ts";
 import { formatLeaseId } from "../../../sdk/internal.ts";
 import { type ByteString, byteStringFrom, bytesOf } from "../../../server/lib/byte-string.ts";
@@ -7,6 +8,7 @@ import { ignoreCodes } from "../../diagnostics/client-errors.ts";
 import { storedValue } from "../../diagnostics/index.ts";
 import type { StoredKey } from "../shared/keys.ts";
 import { named } from "./key-id.ts";
+import { ownerOf } from "./record-guard.ts";
 import { yamlAsJson } from "./yaml-value.ts";
 
 /** Returns `undefined` if the key does not exist. */
@@ -17,7 +19,9 @@ export async function readStoredKey(
 ): Promise<StoredKey | undefined> {
   const found = await client.kv.get(bytesOf(key), { codec: bytesCodec, signal });
   if (found === undefined) return undefined;
-  return { ...storedKey(found), ...(await readRemaining(client, found.leaseId, signal)) };
+  const record = await identifyRecord(client, found, { signal });
+  const remaining = await readRemaining(client, found.leaseId, signal);
+  return { ...storedKey(found), ...remaining, ...(record && { owner: ownerOf(record) }) };
 }
 
 export async function readRemaining(

@@ -55,6 +55,15 @@ export interface StoredKey extends NamedKey {
   readonly leaseRemainingMs?: number;
   /** The value converted to JSON, if it is YAML. */
   readonly yaml?: string;
+  /** Set if the key is a record of a recipe. The console does not edit those. */
+  readonly owner?: RecordOwner;
+}
+
+export interface RecordOwner {
+  /** Such as `queue mails`. */
+  readonly description: string;
+  /** How to change the recipe properly. */
+  readonly remedy: string;
 }
 
 /** Puts a key if its mod revision equals `revision`. Use 0 to create a key. */
@@ -78,11 +87,15 @@ export interface Conflict {
 export interface DeleteRequest {
   readonly key: KeyId;
   readonly revision: number;
+  /** Required for a record of a recipe. Set it if the user was told so. */
+  readonly withRecords?: boolean;
 }
 
 export interface PrefixSize extends NamedKey {
   readonly keys: number;
   readonly revision: number;
+  /** On request, the recipe that the prefix has only a part of. */
+  readonly owner?: RecordOwner;
 }
 
 /** Deletes one page of keys under a prefix, starting at `from`. Keys modified after `revision` are skipped. */
@@ -90,6 +103,8 @@ export interface DeleteBatchRequest {
   readonly prefix: KeyId;
   readonly revision: number;
   readonly from?: string;
+  /** Required for a part of a recipe. Set it if the user was told so. */
+  readonly withRecords?: boolean;
 }
 
 export interface DeleteBatchResponse {

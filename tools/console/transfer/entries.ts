@@ -1,7 +1,7 @@
 // The export file format: one JSON line or YAML list item per key. Binary data is stored in `keyBase64` and
 // `valueBase64`.
 
-import { describeYamlMistake, formatYaml, isSeq, parseYaml, visit } from "../../../recipes/internal.ts";
+import { describeYamlMistake, formatYaml, isSeq, lineAt, parseYaml, visit } from "../../../recipes/internal.ts";
 import { byteStringFrom, bytesOf } from "../../../server/lib/byte-string.ts";
 import { isObject, type JsonFields } from "../../../server/lib/json-fields.ts";
 import { storedValue } from "../../diagnostics/index.ts";
@@ -76,7 +76,23 @@ function* readLines(text: string, firstLine: number): Generator<Item> {
 /** The parser needs many times the memory of its text. */
 const maxYamlChunkBytes = 16 * 1024 * 1024;
 
+const notAList = 'expected a list of entries with "key" and "value" fields';
+
+/** Refuses most other text, such as a log, by the starts of its lines. The parser would need seconds for each megabyte. */
+function checkIsList(text: string, firstLine: number): void {
+  let listIndent: number | undefined;
+  // Blank lines, comments, directives and the markers of a document can be anywhere.
+  for (const { 1: indent, index } of text.matchAll(/(?<=^|[\r\n])(?!%|---|\.\.\.)( *)[^\s#]/g)) {
+    const start = text.slice(index + indent!.length, index + indent!.length + 1000);
+    if (listIndent === undefined && /^\[\s*[{\]#]/.test(start)) return;
+    listIndent ??= indent!.length;
+    if (indent!.length > listIndent || /^-(\s|$)/.test(start)) continue;
+    throw problemFrom(firstLine, `line ${lineAt(text, index)}: ${notAList}`);
+  }
+}
+
 function* readYaml(text: string, firstLine: number): Generator<Item> {
+  checkIsList(text, firstLine);
   // The failsafe schema parses every scalar as a string, so values such as 1.10 are preserved.
   const parsed = parseYaml(text, { schema: "failsafe", maxBytes: maxYamlChunkBytes });
   if ("problem" in parsed) throw problemFrom(firstLine, parsed.problem);
@@ -93,7 +109,7 @@ function* readYaml(text: string, firstLine: number): Generator<Item> {
   });
   if (!isSeq(document.contents)) {
     if (!document.toJS()) return;
-    throw new InvalidFileError('expected a list of entries with "key" and "value" fields');
+    throw new InvalidFileError(notAList);
   }
   let [line, countedTo] = [firstLine, 0];
   for (const item of document.contents.items) {

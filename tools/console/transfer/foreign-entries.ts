@@ -1,4 +1,4 @@
-// Reads the output of `consul kv export` and of `etcdctl get -w json`.
+// Reads the output of `consul kv export`, of Consul's `GET /v1/kv/PREFIX?recurse`, and of `etcdctl get -w json`.
 
 import { byteStringFrom } from "../../../server/lib/byte-string.ts";
 import { fieldsOf } from "../../../server/lib/json-fields.ts";
@@ -15,13 +15,44 @@ function mapEntries(list: unknown, toEntry: (item: unknown) => Entry): readonly 
   return list.map((item, index) => readAt(`entry ${index + 1}`, () => toEntry(item)));
 }
 
+type ConsulEntry = Entry & { readonly flags: unknown };
+
+function readExported(item: unknown): ConsulEntry {
+  // Consul Enterprise adds the last two.
+  const fields = knownFields(item, ["key", "flags", "value", "namespace", "partition"]);
+  const key = byteStringFrom(textField(fields, "key"));
+  return { key, value: base64Field(fields, "value"), isLeased: false, flags: fields["flags"] };
+}
+
+const listedFields = [
+  "Key",
+  "Flags",
+  "Value",
+  "Session",
+  "LockIndex",
+  "CreateIndex",
+  "ModifyIndex",
+  "Namespace",
+  "Partition",
+];
+
+/** In the HTTP API, an empty value is `null`, and a key with a session is a lock. */
+function readListed(item: unknown): ConsulEntry {
+  const fields = knownFields(item, listedFields);
+  return {
+    key: byteStringFrom(textField(fields, "Key")),
+    value: fields["Value"] === null ? new Uint8Array() : base64Field(fields, "Value"),
+    isLeased: Boolean(fields["Session"]),
+    flags: fields["Flags"],
+  };
+}
+
 export function readConsulEntries(document: unknown): ForeignEntries {
   let flagged = 0;
   const entries = mapEntries(document, (item) => {
-    // Consul Enterprise adds the last two.
-    const fields = knownFields(item, ["key", "flags", "value", "namespace", "partition"]);
-    if ((fields["flags"] ?? 0) !== 0) flagged++;
-    return { key: byteStringFrom(textField(fields, "key")), value: base64Field(fields, "value"), isLeased: false };
+    const { flags, ...entry } = "Key" in fieldsOf(item) ? readListed(item) : readExported(item);
+    if ((flags ?? 0) !== 0) flagged++;
+    return entry;
   });
   return { entries, flagged };
 }

@@ -38,8 +38,8 @@ function readFormat(text: string, options: ImportFileOptions): ForeignEntries {
   if (format === "etcdctl" || /^\{\s*"(header|kvs|count)"/.test(start)) return readEtcdctlEntries(readJson(text));
   if (!start.startsWith("[")) return readOwn(text, start.startsWith("{") ? "jsonl" : "yaml", options);
   const list = readJson(text) as readonly unknown[];
-  if (list.length === 0 || list.some((item) => "flags" in fieldsOf(item)) || !list.every(isObject))
-    return readConsulEntries(list);
+  const hasFlags = (item: unknown): boolean => "flags" in fieldsOf(item) || "Flags" in fieldsOf(item);
+  if (list.length === 0 || list.some(hasFlags) || !list.every(isObject)) return readConsulEntries(list);
   // Text can be valid base64.
   throw new InvalidFileError(
     "its values may be base64 or text; pass --format=consul for base64, or --format=yaml for text",

@@ -1,84 +1,153 @@
 // Imports keys in small transactions so that other clients are not blocked. Each transaction is conditional on its keys
 // being unchanged since the preview.
-import {
-  bytesCodec,
-  type CallOptions,
-  type Client,
-  type Compare,
-  compare,
-  type KeyInfo,
-  op,
-} from "../../../sdk/index.ts";
-import { bytesOf } from "../../../server/lib/byte-string.ts";
+import type { RecordMatch } from "../../../recipes/internal.ts";
+import { bytesCodec, type Client, type Compare, compare, op } from "../../../sdk/index.ts";
+import { byteStringFrom, bytesOf } from "../../../server/lib/byte-string.ts";
 import { batchesOf } from "../../../server/lib/collections/batches.ts";
-import { named } from "../keys/key-id.ts";
-import type { ImportKind, ImportResponse } from "../shared/transfer.ts";
+import { keyName, named } from "../keys/key-id.ts";
+import {
+  addTally,
+  type ImportExample,
+  type ImportResponse,
+  maxExamples,
+  type Obstacle,
+  type RecipeName,
+  recipeId,
+} from "../shared/transfer.ts";
+import { type Compared, type ComparedBatch, type CompareOptions, compareBatch } from "./compare-keys.ts";
 import type { Entry } from "./entry.ts";
+import { describeObstacle, RecordRefusedError, type Tally, tallyOf } from "./import-records.ts";
 
 /** By default a transaction is limited to 128 operations, including nested ones, and 1.5 MiB. */
 const batchLimits = { maxItems: 60, maxBytes: 512 * 1024 };
-const maxExamples = 100;
 /** Attempts per batch when concurrent writes make its transaction fail. */
 const maxAttempts = 5;
+export const maxShownValueBytes = 100;
 
-export interface ImportOptions {
-  /** Whether to write the keys that had a lease when exported, or that have one now. The latter keep it. */
-  readonly withLeased: boolean;
+export interface ImportOptions extends CompareOptions {
+  /** Whether to skip the records of recipes. */
+  readonly isPlainOnly: boolean;
+  /** The recipes that `judgeRecords` has found in the whole file. */
+  readonly recipes: readonly RecipeName[];
+  /** Whether the keys were given a prefix that they did not have in the file. */
+  readonly isRenamed?: boolean;
+  /** Whether the examples show values. */
+  readonly withValues?: boolean;
   /** The limit of the cluster, if it is lower than the default. */
   readonly maxTxnOps?: number;
-  /** Write new and changed keys, except those modified after this revision. If omitted, only compare (dry run). */
-  readonly until?: number;
-  /** Applies to each request. */
-  readonly call: CallOptions;
   /** Receives the number of entries that are done. */
   readonly onProgress?: (entries: number) => void;
 }
 
-interface Compared {
-  readonly entry: Entry;
-  readonly kind: ImportKind;
-  readonly modRevision: bigint;
-}
+export type ImportResult = Omit<ImportResponse, "end" | "tallies"> & { readonly tallies: readonly Tally[] };
 
+/**
+ * Before a call with `until`, pass the tallies of a preview to `judgeRecords`.
+ *
+ * @throws RecordRefusedError if another client has written a record of the file since.
+ */
 export async function importKeys(
   client: Client,
   entries: readonly Entry[],
   options: ImportOptions,
-): Promise<Omit<ImportResponse, "end">> {
+): Promise<ImportResult> {
   const counts = { new: 0, different: 0, same: 0, leased: 0, newer: 0 };
-  const examples: ImportResponse["examples"][number][] = [];
+  const examples: ImportExample[] = [];
+  const tallies = new Map<string, Tally>();
+  const records = new RecordRules(client, options);
   const wanted = options.withLeased ? entries : entries.filter(({ isLeased }) => !isLeased);
-  counts.leased = entries.length - wanted.length;
+  let [done, skippedRecords] = [entries.length - wanted.length, 0];
   let revision = Number.POSITIVE_INFINITY;
   // The transactions that `compareBatch` nests in a batch count towards the limit.
   const limits = { ...batchLimits, maxItems: Math.min(batchLimits.maxItems, (options.maxTxnOps ?? Infinity) - 3) };
   for await (const batch of batchesOf(wanted, limits, ({ key, value }) => key.length + value.length)) {
-    const done = await importBatch(client, batch, options);
-    revision = Math.min(revision, done.revision);
-    for (const { entry, kind } of done.compared) {
-      counts[kind] += 1;
-      if (kind !== "same" && examples.length < maxExamples) examples.push({ ...named(entry.key), kind });
+    const result = await importBatch(client, batch, records, options);
+    revision = Math.min(revision, result.revision);
+    for (const one of result.compared) {
+      // A skipped record can prove that other keys are records too.
+      if (options.until === undefined) for (const tally of records.talliesOf(one)) addTally(tallies, tally);
+      if (records.isSkipped(one)) {
+        skippedRecords += 1;
+        continue;
+      }
+      counts[one.kind] += 1;
+      if (one.kind !== "same" && counts[one.kind] <= maxExamples) examples.push(toExample(one, options));
     }
-    options.onProgress?.(Object.values(counts).reduce((sum, count) => sum + count));
+    done += batch.length;
+    options.onProgress?.(done);
   }
+  counts.leased += entries.length - wanted.length;
   if (!Number.isFinite(revision)) revision = Number((await client.maintenance.status(options.call)).header.revision);
-  return { revision, counts, examples };
+  return { revision, counts, skippedRecords, examples, tallies: [...tallies.values()] };
 }
 
-interface BatchResult {
-  readonly compared: readonly Compared[];
-  readonly revision: number;
+function toExample({ entry, kind, stored }: Compared, { withValues }: ImportOptions): ImportExample {
+  const example = { ...named(entry.key), kind };
+  if (withValues !== true) return example;
+  return { ...example, value: startOf(entry.value), ...(stored && { storedValue: startOf(stored.value) }) };
 }
 
-async function importBatch(client: Client, batch: readonly Entry[], options: ImportOptions): Promise<BatchResult> {
+const startOf = (value: Uint8Array): string =>
+  keyName(byteStringFrom(value.subarray(0, maxShownValueBytes))) + (value.length > maxShownValueBytes ? "…" : "");
+
+/** Applies the table of records to single entries. */
+class RecordRules {
+  readonly #isPlainOnly: boolean;
+  readonly #known: ReadonlySet<string>;
+  readonly #place: Parameters<RecordMatch["tieAt"]>[0];
+
+  constructor({ namespace }: Client, { recipes, isPlainOnly, isRenamed = false }: ImportOptions) {
+    this.#isPlainOnly = isPlainOnly;
+    this.#known = new Set(recipes.map(recipeId));
+    this.#place = { namespace, isRenamed };
+  }
+
+  isSkipped({ record, storedRecord }: Compared): boolean {
+    return this.#isPlainOnly && (this.#isCertain(record) || this.#isCertain(storedRecord));
+  }
+
+  talliesOf(one: Compared): readonly Tally[] {
+    const matches = one.kind === "leased" ? [] : [one.record, one.storedRecord];
+    return matches.flatMap(
+      (match) => (match && tallyOf(match, one.kind === "same", this.#obstacleTo(one, match))) ?? [],
+    );
+  }
+
+  /** @throws RecordRefusedError */
+  check(one: Compared): void {
+    for (const match of [one.record, one.storedRecord]) {
+      const obstacle = this.#isCertain(match) ? this.#obstacleTo(one, match!) : undefined;
+      if (obstacle !== undefined) throw new RecordRefusedError(describeObstacle(match!, obstacle));
+    }
+  }
+
+  #isCertain(match: RecordMatch | undefined): boolean {
+    return match !== undefined && (!match.needsProof || this.#known.has(recipeId(match)));
+  }
+
+  #obstacleTo({ entry, kind }: Compared, match: RecordMatch): Obstacle | undefined {
+    if (kind === "same" || kind === "leased") return undefined;
+    const cause = kind === "new" ? match.tieAt(this.#place) : "different";
+    return cause && { cause, key: keyName(entry.key) };
+  }
+}
+
+async function importBatch(
+  client: Client,
+  batch: readonly Entry[],
+  records: RecordRules,
+  options: ImportOptions,
+): Promise<ComparedBatch> {
   const { until, call } = options;
   for (let attempt = 1; ; attempt++) {
-    const result = await compareBatch(client, batch, options);
-    if (until === undefined) return result;
-    const changing = result.compared.filter(({ kind }) => kind === "new" || kind === "different");
-    if (changing.length === 0) return result;
-    const unchanged: readonly Compare[] = changing.map(({ entry, modRevision }) =>
-      compare(bytesOf(entry.key)).modRevision("==", modRevision),
+    const { compared, revision } = await compareBatch(client, batch, options);
+    if (until === undefined) return { compared, revision };
+    const wanted = compared.filter((one) => !records.isSkipped(one));
+    for (const one of wanted) records.check(one);
+    const changing = wanted.filter(({ kind }) => kind === "new" || kind === "different");
+    if (changing.length === 0) return { compared, revision };
+    const unchanged: readonly Compare[] = changing.map(({ entry, stored }) =>
+      compare(bytesOf(entry.key)).modRevision("==", stored?.modRevision ?? 0n),
     );
     const puts = changing.map(({ entry, kind }) =>
       op.put(bytesOf(entry.key), entry.value, { codec: bytesCodec, keepLease: kind === "different" }),
@@ -88,39 +157,10 @@ async function importBatch(client: Client, batch: readonly Entry[], options: Imp
       .if(...unchanged)
       .then(...puts)
       .commit(call);
-    if (succeeded) return result;
-    if (attempt === maxAttempts) return { ...result, compared: result.compared.map(asNewer) };
+    if (succeeded) return { compared, revision };
+    if (attempt === maxAttempts) return { compared: compared.map(asNewer), revision };
   }
 }
 
 const asNewer = (one: Compared): Compared =>
   one.kind === "same" || one.kind === "leased" ? one : { ...one, kind: "newer" };
-
-/** Compares values on the server, so no values are transferred back. */
-async function compareBatch(
-  client: Client,
-  batch: readonly Entry[],
-  { until, call, withLeased }: ImportOptions,
-): Promise<BatchResult> {
-  const comparisons = batch.map(({ key, value }) => {
-    const name = bytesOf(key);
-    const isSame = compare(name).value("==", value, { codec: bytesCodec });
-    const hasLease = client.txn().if(compare(name).leaseId("!=", 0n)).asOp();
-    return client.txn().if(isSame).else(op.keys(name), hasLease).asOp();
-  });
-  const { responses, revision } = await client
-    .txn()
-    .then(...comparisons)
-    .commit(call);
-  const compared = batch.map((entry, index): Compared => {
-    const { succeeded, responses: found } = responses[index]!;
-    if (succeeded) return { entry, kind: "same", modRevision: 0n };
-    const [[info], hasLease] = found as unknown as readonly [readonly KeyInfo[], { readonly succeeded: boolean }];
-    const modRevision = info?.modRevision ?? 0n;
-    // The value would expire with the lease, and without the lease, a lock or registration would never end.
-    if (!withLeased && hasLease.succeeded) return { entry, kind: "leased", modRevision };
-    const isNewer = until !== undefined && modRevision > BigInt(until);
-    return { entry, kind: isNewer ? "newer" : info === undefined ? "new" : "different", modRevision };
-  });
-  return { compared, revision: Number(revision) };
-}

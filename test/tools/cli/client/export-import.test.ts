@@ -67,6 +67,36 @@ test("a dry run writes nothing, and leased keys are imported only on request", a
   assert.deepEqual(await contentOf("a/"), original);
 });
 
+test("a dry run lists the keys that would change, and their values only on request", async (t) => {
+  const { client, mustRun } = await start(t);
+  await client.kv.put("z", "old secret");
+  const added = Array.from({ length: 150 }, (_, index) => `{"key":"new/${index}","value":""}\n`).join("");
+  const file = `${added}{"key":"z","value":"new\\u001bsecret${"x".repeat(5000)}"}\n{"end":151}`;
+  const dryRun = (...flags: string[]) => mustRun(["import", "-", "--dry-run", ...flags], file);
+
+  const listing = await dryRun("-w", "simple");
+  assert.match(listing, /create +│ +new\/99 .*\n.*overwrite +│ +z .*\n.*\n50 more would change/);
+  for (const output of [listing, await dryRun()]) assert.doesNotMatch(output, /secret/);
+  assert.match(await dryRun("-w", "simple", "--show-values"), /old secret +│ +new\\u\{1b\}secretx{90}… /);
+  assert.equal(JSON.parse(await dryRun("--show-values")).examples.at(-1).storedValue, "old secret");
+});
+
+test("text that is no list of entries is refused at its first such line", () => {
+  const lines = ["2027-01-09 10:00:00 INFO started: ok", "-- Logs begin --", "a: b", "[info] started", "  indented"];
+  for (const line of lines) {
+    for (const [start, number] of [
+      ["", 1],
+      ["# title\n- first\n", 3],
+    ] as const) {
+      if (number === 3 && line.startsWith(" ")) continue;
+      // The parser would refuse this size with another message.
+      const text = start + `${line}\n`.repeat(17_000_000 / line.length);
+      const message = new RegExp(`^line ${number}: expected a list of entries`);
+      assert.throws(() => readImportFile(text, { format: "yaml", isEndOptional: false }), { message }, line);
+    }
+  }
+});
+
 test("a key that has a lease is overwritten only on request", async (t) => {
   const { client, mustRun } = await start(t);
   await client.kv.put("k", "old", { leaseId: (await client.lease.grant({ ttl: "60s" })).id });
@@ -102,6 +132,11 @@ const files = {
     null,
     "\t",
   )}\n`,
+  listing: `${JSON.stringify([
+    { LockIndex: 0, Key: "k", Flags: 0, Value: "w6k=", CreateIndex: 5, ModifyIndex: 5 },
+    { LockIndex: 0, Key: "l", Flags: 0, Value: null, CreateIndex: 6, ModifyIndex: 6 },
+    { LockIndex: 1, Key: "lock", Flags: 0, Value: null, Session: "adf4238a", CreateIndex: 7, ModifyIndex: 7 },
+  ])}\n`,
   etcdctl:
     '{"header":{"revision":3},"kvs":[{"key":"aw==","version":1,"value":"w6k="},{"key":"bA==","version":1}],"count":2}\n',
 };

@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { readFile } from "node:fs/promises";
 import { test } from "node:test";
+import { runOnce } from "../../../../recipes/index.ts";
 import { connect, op } from "../../../../sdk/index.ts";
 import { startTestServer } from "../../../../server/testing/index.ts";
 import { startConsole } from "../console.ts";
@@ -259,4 +260,48 @@ test("exports keys to a file and imports them after a preview", async () => {
   await page.getByText("Wrote 2 keys.").waitFor();
   assert.equal((await client.kv.get("/app/a"))?.value, "value of a");
   assert.equal((await client.kv.get("/app/b"))?.value, "value of b");
+});
+
+test("an import is refused for records and duplicates that are far apart in the file", async () => {
+  await using member = await startTestServer();
+  await using client = await connect(member.endpoint);
+  await using server = await startConsole({ endpoints: member.endpoint });
+  await using browserPage = await openPage(keysUrl(server.url));
+  const { page } = browserPage;
+  // More than one chunk lies between the first and the last entry.
+  const filler = Array.from({ length: 40 }, (_, index) => ({ key: `plain/${index}`, value: "v".repeat(100_000) }));
+  const choose = async (first: object, last: object) => {
+    const text = [first, ...filler, last, { end: 42 }].map((entry) => `${JSON.stringify(entry)}\n`).join("");
+    await page.getByLabel("File").setInputFiles({ name: "a.jsonl", mimeType: "text/plain", buffer: Buffer.from(text) });
+  };
+  await page.getByRole("button", { name: "Import" }).click();
+  await choose({ key: "twice", value: "1" }, { key: "twice", value: "2" });
+  await page.getByText('The key "twice" appears twice').waitFor();
+
+  await choose({ key: "prices/counts/index", value: "57 3" }, { key: "prices/readers/index", value: "57" });
+  await page.getByText(/records of topic prices.*could skip messages/).waitFor();
+  assert(await page.getByRole("button", { name: "Write 42 keys" }).isDisabled());
+  await expectAccessible(page);
+  await page.getByLabel("Skip the records of recipes").check();
+  await page.getByRole("button", { name: "Write 40 keys" }).click();
+  await page.getByText("Wrote 40 keys.").waitFor();
+  assert.equal(await client.kv.count({ prefix: "prices/" }), 0);
+});
+
+test("a record of a recipe cannot be edited, and is deleted after a warning", async () => {
+  await using member = await startTestServer();
+  await using client = await connect(member.endpoint);
+  await using server = await startConsole({ endpoints: member.endpoint });
+  await runOnce(client, "migration", () => undefined);
+  await using browserPage = await openPage(keysUrl(server.url, "?key=migration"));
+  const { page } = browserPage;
+  await page.getByText("This key is a record of one-time task migration").waitFor();
+  assert.equal(await page.getByRole("button", { name: "Edit" }).count(), 0);
+  await page.getByRole("button", { name: "Delete" }).click();
+  await page.getByText("This deletes a part of the records").waitFor();
+  await expectAccessible(page);
+  await page.getByRole("dialog").getByRole("button", { name: "Delete" }).click();
+  await page.getByText("Key not found.").waitFor();
+  await page.waitForLoadState("networkidle");
+  ignoreStatus(browserPage.errors, 404);
 });

@@ -1,21 +1,14 @@
 // Import dialog: previews the changes, applies them and reports the result.
 import type { JSX } from "preact";
-import { useEffect, useRef, useState } from "preact/hooks";
-import type {
-  ApplyImportRequest,
-  ImportKind,
-  ImportRequest,
-  ImportResponse,
-  TransferFormat,
-} from "../../../shared/transfer.ts";
-import { post, RequestError } from "../../lib/api.ts";
-import { readChunks } from "../../lib/file-chunks.ts";
+import { useState } from "preact/hooks";
+import type { ImportRequest } from "../../../shared/transfer.ts";
 import { texts } from "../../lib/language.ts";
 import { count, percent } from "../../lib/number.ts";
 import { Dialog } from "../../ui/dialog.tsx";
 import { Field } from "../../ui/field.tsx";
 import { Notice } from "../../ui/notice.tsx";
 import { Badge, Stat, Stats } from "../../ui/page.tsx";
+import { blank, kinds, type Report, useUpload } from "./import-upload.ts";
 
 const text = texts({
   en: {
@@ -46,7 +39,11 @@ const text = texts({
     interrupted: (written: string) =>
       `The import did not finish. Confirmed writes: ${written}; more keys may have been written. ` +
       "Import the file again to resume; keys that were already written are skipped.",
-    noText: "The file is not valid UTF-8 text.",
+    refused: (cause: string) => `The file cannot be imported as it is: ${cause}.`,
+    moreRefused: (recipes: number) => `${count(recipes)} more recipes are affected.`,
+    plainOnly: "Skip the records of recipes, and import only the other keys",
+    records: "Records",
+    recordsHint: "belong to recipes; skipped",
   },
   zh: {
     title: "导入键",
@@ -74,96 +71,54 @@ const text = texts({
     done: (written: number) => `已写入 ${count(written)} 个键。`,
     interrupted: (written: string) =>
       `导入未完成。已确认写入 ${written} 个键，实际写入的可能更多。重新导入即可继续：已写入的键会视为相同。`,
-    noText: "文件不是有效的 UTF-8 文本。",
+    refused: (cause: string) => `无法直接导入此文件：${cause}。`,
+    moreRefused: (recipes: number) => `另有 ${count(recipes)} 个配方受到影响。`,
+    plainOnly: "跳过配方的记录，仅导入其他键",
+    records: "记录",
+    recordsHint: "属于配方，已跳过",
   },
 });
 
-interface Report extends ImportResponse {
-  /** Fraction of the file processed, from 0 to 1. */
-  readonly progress: number;
-  readonly error?: string | undefined;
-}
-
-const blank: Report = {
-  revision: Number.MAX_SAFE_INTEGER,
-  counts: { new: 0, different: 0, same: 0, leased: 0, newer: 0 },
-  examples: [],
-  progress: 0,
-};
-const maxExamples = 100;
-const kinds = Object.keys(blank.counts) as readonly ImportKind[];
-
-const sum = (a: Report, b: ImportResponse, progress: number): Report => ({
-  revision: Math.min(a.revision, b.revision),
-  counts: Object.fromEntries(kinds.map((kind) => [kind, a.counts[kind] + b.counts[kind]])) as Report["counts"],
-  examples: [...a.examples, ...b.examples].slice(0, maxExamples),
-  progress,
-  // The trailer need not be in the last chunk, and files that were joined have several.
-  ...((a.end ?? b.end) === undefined ? {} : { end: (a.end ?? 0) + (b.end ?? 0) }),
-});
-
 type Step = "choosing" | "comparing" | "reviewing" | "writing" | "finished";
+type Choices = Required<Pick<ImportRequest, "withLeased" | "isPlainOnly">>;
 
-/** Runs one upload at a time, and aborts it when the dialog closes. */
-function useUpload() {
-  const running = useRef<AbortController>(undefined);
-  const abort = (): void => running.current?.abort();
-  useEffect(() => abort, []);
-
-  /** Uploads the file in chunks and sums the responses. Resolves to true if every chunk succeeded. */
-  const send = async (
-    given: File,
-    path: string,
-    options: Pick<ImportRequest, "withLeased"> | Pick<ApplyImportRequest, "withLeased" | "revision">,
-    show: (report: Report) => void,
-  ): Promise<boolean> => {
-    abort();
-    const { signal } = (running.current = new AbortController());
-    const format: TransferFormat = /\.ya?ml$/i.test(given.name) ? "yaml" : "jsonl";
-    let report = blank;
-    let firstLine = 1;
-    show(report);
-    try {
-      for await (const { text: part, progress } of readChunks(given, format === "yaml" ? "- " : "")) {
-        const response = await post<ImportResponse>(path, { format, text: part, firstLine, ...options }, { signal });
-        firstLine += part.split("\n").length - 1;
-        report = sum(report, response, progress);
-        show(report);
-      }
-      return true;
-    } catch (reason) {
-      const message =
-        reason instanceof RequestError ? reason.message : reason instanceof TypeError ? text().noText : "";
-      if (!signal.aborted) show({ ...report, error: message || String(reason) });
-      return false;
-    }
-  };
-  return { send, abort };
-}
+const defaults: Choices = { withLeased: false, isPlainOnly: false };
+const maxRefusals = 10;
 
 export function ImportDialog({ onClose }: { onClose(): void }): JSX.Element {
   const [file, setFile] = useState<File>();
   const [step, setStep] = useState<Step>("choosing");
-  const [withLeased, setWithLeased] = useState(false);
+  const [choices, setChoices] = useState(defaults);
   const [preview, setPreview] = useState(blank);
   const [done, setDone] = useState(blank);
   const [isWritten, setWritten] = useState(false);
-  const { send, abort } = useUpload();
+  const upload = useUpload();
 
-  const compare = async (given: File, isWithLeased: boolean): Promise<void> => {
+  const compare = async (given: File, chosen: Choices): Promise<void> => {
     setFile(given);
-    setWithLeased(isWithLeased);
+    setChoices(chosen);
     setStep("comparing");
-    const isComplete = await send(given, "/keys/import-preview", { withLeased: isWithLeased }, setPreview);
+    const isComplete = await upload.preview(given, chosen, setPreview);
     setStep((old) => (old === "comparing" ? (isComplete ? "reviewing" : "choosing") : old));
   };
   const write = async (): Promise<void> => {
     setStep("writing");
-    const { revision } = preview;
-    setWritten(await send(file!, "/keys/import", { withLeased, revision }, setDone));
+    const { revision, recipes } = preview;
+    setWritten(await upload.write(file!, { ...choices, recipes, revision }, setDone));
     setStep("finished");
   };
   const changing = preview.counts.new + preview.counts.different;
+  const isRefused = preview.refusals.length > 0;
+  const choice = (name: keyof Choices, label: string): JSX.Element => (
+    <label class="check">
+      <input
+        type="checkbox"
+        checked={choices[name]}
+        onChange={({ currentTarget }) => void compare(file!, { ...choices, [name]: currentTarget.checked })}
+      />
+      {label}
+    </label>
+  );
   const written = done.counts.new + done.counts.different;
   const isBusy = step === "comparing" || step === "writing";
   const report = step === "writing" || step === "finished" ? done : preview;
@@ -177,7 +132,7 @@ export function ImportDialog({ onClose }: { onClose(): void }): JSX.Element {
               accept=".jsonl,.ndjson,.json,.yaml,.yml"
               onChange={({ currentTarget }) => {
                 const given = currentTarget.files?.[0];
-                if (given !== undefined) void compare(given, false);
+                if (given !== undefined) void compare(given, defaults);
               }}
             />
           </Field>
@@ -196,16 +151,10 @@ export function ImportDialog({ onClose }: { onClose(): void }): JSX.Element {
           <>
             <TrailerCheck report={preview} />
             <p class="quiet">{text().others}</p>
-            {(preview.counts.leased > 0 || withLeased) && (
-              <label class="check">
-                <input
-                  type="checkbox"
-                  checked={withLeased}
-                  onChange={({ currentTarget }) => void compare(file!, currentTarget.checked)}
-                />
-                {text().withLeased}
-              </label>
-            )}
+            <Refusals report={preview} />
+            {(isRefused || preview.recipes.length > 0 || choices.isPlainOnly) &&
+              choice("isPlainOnly", text().plainOnly)}
+            {(preview.counts.leased > 0 || choices.withLeased) && choice("withLeased", text().withLeased)}
             {preview.examples.length > 0 && <Examples report={preview} />}
           </>
         )}
@@ -217,14 +166,14 @@ export function ImportDialog({ onClose }: { onClose(): void }): JSX.Element {
         <div class="actions">
           {step === "reviewing" &&
             (changing > 0 ? (
-              <button type="button" class="primary" onClick={() => void write()}>
+              <button type="button" class="primary" disabled={isRefused} onClick={() => void write()}>
                 {text().apply(changing)}
               </button>
             ) : (
               <p>{text().nothing}</p>
             ))}
           {step === "writing" && (
-            <button type="button" onClick={abort}>
+            <button type="button" onClick={upload.abort}>
               {text().stop}
             </button>
           )}
@@ -239,7 +188,7 @@ export function ImportDialog({ onClose }: { onClose(): void }): JSX.Element {
   );
 }
 
-function Counts({ report: { counts } }: { readonly report: Report }): JSX.Element {
+function Counts({ report: { counts, skippedRecords } }: { readonly report: Report }): JSX.Element {
   return (
     <Stats>
       {kinds.map((kind) =>
@@ -247,12 +196,26 @@ function Counts({ report: { counts } }: { readonly report: Report }): JSX.Elemen
           <Stat key={kind} label={text().kinds[kind]} value={count(counts[kind])} hint={text().hints[kind]} />
         ),
       )}
+      {skippedRecords > 0 && <Stat label={text().records} value={count(skippedRecords)} hint={text().recordsHint} />}
     </Stats>
   );
 }
 
-function TrailerCheck({ report: { end, counts } }: { readonly report: Report }): JSX.Element | null {
-  const found = kinds.reduce((all, kind) => all + counts[kind], 0);
+function Refusals({ report: { refusals } }: { readonly report: Report }): JSX.Element {
+  return (
+    <>
+      {refusals.slice(0, maxRefusals).map((refusal) => (
+        <Notice key={refusal} level="problem">
+          {text().refused(refusal)}
+        </Notice>
+      ))}
+      {refusals.length > maxRefusals && <p>{text().moreRefused(refusals.length - maxRefusals)}</p>}
+    </>
+  );
+}
+
+function TrailerCheck({ report: { end, counts, skippedRecords } }: { readonly report: Report }): JSX.Element | null {
+  const found = kinds.reduce((all, kind) => all + counts[kind], skippedRecords);
   if (end === undefined) return <Notice level="warning">{text().noEnd}</Notice>;
   return end === found ? null : <Notice level="warning">{text().missing(end, found)}</Notice>;
 }

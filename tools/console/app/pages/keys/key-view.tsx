@@ -19,6 +19,7 @@ import { ValueView } from "../../ui/value-view.tsx";
 import { ConfigProblems } from "../services/config-problems.tsx";
 import { drafts } from "./drafts.ts";
 import { KeyHistoryView } from "./key-history.tsx";
+import { RecordNotice } from "./record-notice.tsx";
 import { prefixOf, toPrefix } from "./urls.ts";
 import { ValueEditor } from "./value-editor.tsx";
 
@@ -117,8 +118,9 @@ export function KeyView({ id, onTreeChanged }: KeyViewProps): JSX.Element {
         !isGone && (
           <>
             <ValueView {...stored.value} yaml={stored.yaml} />
+            {canWrite && <RecordNotice owner={stored.owner} action="view" />}
             <div class="actions">
-              {canWrite && (
+              {canWrite && stored.owner === undefined && (
                 <button type="button" onClick={() => setEditing(true)}>
                   {text().edit}
                 </button>
@@ -188,7 +190,11 @@ function RemoveKey({ stored, onClose, onRemoved }: RemoveKeyProps): JSX.Element 
   const { error, send } = useMutation();
   const isConflict = error?.code === "CONFLICT";
   const remove = async (): Promise<void> => {
-    const request: DeleteRequest = { key: stored.id, revision: stored.modRevision };
+    const request: DeleteRequest = {
+      key: stored.id,
+      revision: stored.modRevision,
+      withRecords: stored.owner !== undefined,
+    };
     if (!(await send("/keys/delete", request))) return;
     toast(text().removed);
     onRemoved();
@@ -197,7 +203,11 @@ function RemoveKey({ stored, onClose, onRemoved }: RemoveKeyProps): JSX.Element 
     <Dialog title={text().removeTitle} onClose={onClose}>
       <div class="stack">
         <p class="key-in-full">{stored.name.slice(0, 1_000)}</p>
-        <p>{text().removeHint}</p>
+        {stored.owner === undefined ? (
+          <p>{text().removeHint}</p>
+        ) : (
+          <RecordNotice owner={stored.owner} action="remove" />
+        )}
         {error !== undefined && <Notice level="problem">{isConflict ? text().removeChanged : error.message}</Notice>}
         <ConfirmButtons label={text().remove} disabled={isConflict} onConfirm={remove} onCancel={onClose} />
       </div>

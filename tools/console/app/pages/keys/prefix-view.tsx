@@ -13,6 +13,7 @@ import { ErrorNotice, Notice } from "../../ui/notice.tsx";
 import { Section } from "../../ui/page.tsx";
 import { ChangesView } from "./changes-view.tsx";
 import { ImportDialog } from "./import-dialog.tsx";
+import { RecordNotice } from "./record-notice.tsx";
 
 const text = texts({
   en: {
@@ -67,7 +68,7 @@ export function PrefixView({ id, onTreeChanged }: PrefixViewProps): JSX.Element 
   const [isImporting, setImporting] = useState(false);
   const counting = useMutation();
   const askToRemove = (): Promise<boolean> =>
-    counting.run(async (signal) => setRemoved(await get<PrefixSize>(path, { signal })));
+    counting.run(async (signal) => setRemoved(await get<PrefixSize>(`${path}&owner`, { signal })));
   const close = (): void => {
     setRemoved(undefined);
     reload();
@@ -155,6 +156,7 @@ function RemovePrefix({ id, size, onClose }: RemovePrefixProps): JSX.Element {
         const request: DeleteBatchRequest = {
           prefix: id,
           revision: size.revision,
+          withRecords: size.owner !== undefined,
           ...(from === undefined ? {} : { from }),
         };
         const { deleted, kept, next } = await post<DeleteBatchResponse>("/keys/delete-batch", request);
@@ -173,6 +175,7 @@ function RemovePrefix({ id, size, onClose }: RemovePrefixProps): JSX.Element {
       <div class="stack">
         <p class="key-in-full">{size.name.slice(0, 1_000)}</p>
         {state === "asking" && <p>{text().removeHint}</p>}
+        {state === "asking" && <RecordNotice owner={size.owner} action="remove" />}
         {state === "deleting" && (
           <>
             <progress aria-label={text().remove} value={done.deleted + done.kept} max={size.keys} />
