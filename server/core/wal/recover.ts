@@ -6,7 +6,14 @@ import { join } from "node:path";
 import type { Disk, DiskFile } from "../../lib/disk.ts";
 import type { EntryId, HardState } from "../raft/types.ts";
 import { decodeRecords, type FrameAt, frameAt, isZero, payloadOf } from "./frame-codec.ts";
-import { decodeSegmentHeader, isSegmentName, type SegmentHeader, segmentDataStart } from "./segment.ts";
+import {
+  decodeSegmentHeader,
+  hasSuccessor,
+  isSegmentName,
+  type SegmentHeader,
+  segmentDataStart,
+  segmentName,
+} from "./segment.ts";
 import { WalError } from "./wal-error.ts";
 import { WalIndex } from "./wal-index.ts";
 
@@ -35,6 +42,7 @@ export interface RecoveredWal {
 export function recoverWal(
   disk: Disk,
   dir: string,
+  segmentBytes: number,
   bootstrap: { readonly base: EntryId; readonly hardState: HardState },
 ): RecoveredWal {
   const segments: OpenSegment[] = [];
@@ -44,7 +52,10 @@ export function recoverWal(
     const file = disk.open(path, "existing");
     const header = decodeSegmentHeader(file.read(0, segmentDataStart));
     if (header === undefined) throw new WalError("corrupt", `${path}: corrupt segment header`);
+    if (file.sizeBytes() < segmentBytes) throw truncatedError(path, file.sizeBytes(), segmentBytes);
     if (name !== names.at(-1)) file.retire(path);
+    else if (hasSuccessor(file))
+      throw new WalError("corrupt", `${join(dir, segmentName(header.sequence + 1))}: the last segment is missing`);
     segments.push({ header, path, file });
   }
   const first = segments[0];
@@ -58,6 +69,13 @@ export function recoverWal(
   }
   return { ...state, segments };
 }
+
+/** A segment has its full size before it gets its name, so no crash leaves it shorter. */
+const truncatedError = (path: string, sizeBytes: number, expectedBytes: number): WalError =>
+  new WalError(
+    "corrupt",
+    `${path}: truncated, as by an interrupted copy; it has ${sizeBytes} of ${expectedBytes} bytes`,
+  );
 
 function checkSuccession(segment: OpenSegment, before: OpenSegment | undefined, lastChecksum: number): void {
   if (before === undefined) return;
@@ -107,6 +125,8 @@ function checkTail(segment: OpenSegment, bytes: Buffer, offset: number, frame: F
   const { path, header } = segment;
   const isBlank = isZero(bytes, offset, bytes.length);
   if (isBlank) return 0;
+  if (frame.kind === "torn" && frame.end !== undefined && frame.end > bytes.length)
+    throw truncatedError(path, bytes.length, frame.end);
   // Data after a frame is written only once that frame is durable, so it cannot be a torn write.
   const hasDataAfter = frame.kind === "torn" && frame.end !== undefined && !isZero(bytes, frame.end, bytes.length);
   if (frame.kind === "damaged" || !isLast || hasDataAfter) {

@@ -113,7 +113,7 @@ export class SegmentPool {
     const file = this.#spare as DiskFile;
     if (sizeBytes > segmentBytes) {
       await this.retryWhileFull(join(dir, spareName), () =>
-        file.write(Buffer.alloc(sizeBytes - segmentBytes), segmentBytes),
+        file.writeDurably(Buffer.alloc(sizeBytes - segmentBytes), segmentBytes),
       );
     }
     this.#spare = undefined;

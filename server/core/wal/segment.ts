@@ -12,6 +12,9 @@ export const segmentDataStart = 512;
 const magic = Buffer.from("QUORATE LOG 1\n\0\0", "latin1");
 const headerBytes = 46;
 const headerCrcAt = 42;
+/** The last four bytes of the header sector, which the header's checksum does not cover. */
+const successorMarkAt = segmentDataStart - 4;
+const successorMark = Buffer.from("NEXT", "latin1");
 const zeroChunk = Buffer.alloc(1024 * 1024);
 
 export interface SegmentHeader {
@@ -57,6 +60,15 @@ export function decodeSegmentHeader(bytes: Buffer): SegmentHeader | undefined {
     salt: bytes.readUInt32LE(38),
   };
 }
+
+/**
+ * Durably records that a later segment exists. Call it once that is so, and before a frame is written there. Without the
+ * mark, a WAL that has lost its last segment would look complete.
+ */
+export const markSuccessor = (file: DiskFile): Promise<void> => file.writeDurably(successorMark, successorMarkAt);
+
+export const hasSuccessor = (file: DiskFile): boolean =>
+  file.read(successorMarkAt, successorMark.length).equals(successorMark);
 
 /** Creates and fsyncs a zero-filled file. Removes it on failure. */
 export async function createZeroedFile(disk: Disk, path: string, sizeBytes: number): Promise<DiskFile> {

@@ -15,7 +15,7 @@ import { type Entry, type EntryId, entrySizeBytes, type HardState, type Snapshot
 import { EntryCache } from "./entry-cache.ts";
 import { decodeRecords, frameAt, payloadOf } from "./frame-codec.ts";
 import { type OpenSegment, recoverWal } from "./recover.ts";
-import { encodeSegmentHeader, segmentDataStart } from "./segment.ts";
+import { encodeSegmentHeader, markSuccessor, segmentDataStart } from "./segment.ts";
 import { SegmentPool } from "./segment-pool.ts";
 import { WalError } from "./wal-error.ts";
 import type { FrameReference, WalIndex } from "./wal-index.ts";
@@ -50,6 +50,7 @@ export interface WalOptions {
   readonly onFailed: (error: WalError) => void;
 }
 
+/** Part of the stored format: recovery takes a shorter segment for a truncated one. */
 const segmentBytesDefault = 16 * 1024 * 1024;
 const frameBytesDefault = 4 * 1024 * 1024;
 const cacheBytesDefault = 8 * 1024 * 1024;
@@ -102,11 +103,11 @@ export class Wal implements LogReader {
    * @throws WalError `corrupt`, in which case nothing was modified, or `io` if the first segment cannot be created.
    */
   static async open(options: WalOptions): Promise<Wal> {
-    const { disk, dir, logger } = options;
+    const { disk, dir, logger, clock, segmentBytes = segmentBytesDefault } = options;
     disk.makeDir(dir);
     // Files are durable only if their directory's own entry is durable.
     await disk.syncDir(dirname(dir));
-    const recovered = recoverWal(disk, dir, options.bootstrap);
+    const recovered = recoverWal(disk, dir, segmentBytes, options.bootstrap);
     const segments = [...recovered.segments];
     const last = segments.at(-1);
     if (last !== undefined && recovered.tornBytes > 0) {
@@ -118,7 +119,6 @@ export class Wal implements LogReader {
     }
     // The previous process may have stopped between renaming a segment and the fsync of this directory.
     if (last !== undefined) await disk.syncDir(dir);
-    const { clock, segmentBytes = segmentBytesDefault } = options;
     const pool = new SegmentPool({ disk, dir, clock, logger: options.logger, segmentBytes });
     const end = { offset: recovered.endOffset, checksum: recovered.lastChecksum };
     const store = new Wal(options, pool, recovered.index, segments, end);
@@ -256,7 +256,10 @@ export class Wal implements LogReader {
     const salt = this.#options.random?.below(2 ** 32) ?? 0;
     const header = { sequence, previous: this.#writtenEnd, previousChecksum: this.#checksum, salt };
     const segment = await this.#pool.take(encodeSegmentHeader(header), sequence, frameBytes + 2 * segmentDataStart);
-    before?.file.retire(before.path);
+    if (before !== undefined) {
+      await this.#pool.retryWhileFull(before.path, () => markSuccessor(before.file));
+      before.file.retire(before.path);
+    }
     this.#segments.push({ header, ...segment });
     this.#offset = segmentDataStart;
     this.#pool.prepare();

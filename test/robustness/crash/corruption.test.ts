@@ -204,7 +204,7 @@ function newestLog(dataDir: string): {
   }
 }
 
-test("a WAL truncated at any byte of its last three records recovers exactly the preceding records", async (t) => {
+test("a WAL truncated at any byte of its last three records prevents startup and modifies nothing", async (t) => {
   const folder = tempDir(t);
   const pristine = join(folder, "pristine");
   const running = await startLocalMember(pristine);
@@ -223,23 +223,9 @@ test("a WAL truncated at any byte of its last three records recovers exactly the
   while (cuts.size < iterations(8, 40)) cuts.add(from + random.below(lastEnd - from));
   for (const cut of cuts) {
     writeFileSync(path, file.subarray(0, cut));
-    const whole = ends.filter((end) => end <= cut).length - 1;
-    const dataDir = copyOf(crashed, join(folder, `cut-${cut}`));
-    const member = await startLocalMember(dataDir);
-    const again = openWire(member.clientUrls[0] as string);
-    const { kvs, header } = await again.kv.range({ ...allKeys });
-    const written = 6 - (ends.length - 1 - whole);
-    const expected = Array.from({ length: written }, (_, i) => [`k${i + 1}`, `value ${i + 1}`]);
-    assert.deepEqual(
-      kvs.map(({ key, value }) => [String(Buffer.from(key)), String(Buffer.from(value))]),
-      expected,
-      `cut at byte ${cut}`,
-    );
-    assert.equal(Number(header?.revision), 1 + written);
-    // The member must accept new writes.
-    await again.kv.put({ key: bytes("after"), value: bytes("x") });
-    again.close();
-    await member.close();
+    const before = contentOf(crashed);
+    await assert.rejects(startLocalMember(crashed), { code: "corrupt", message: /truncated/ }, `cut at byte ${cut}`);
+    assert.equal(contentOf(crashed), before);
   }
 });
 

@@ -44,6 +44,8 @@ const killers: readonly (readonly [mutant: string, file: string, test: string])[
   ["watch/stale-summary-trusted", "server/core/watch/compaction-model", "with room in the summary"],
   ["watch/summary-survives-snapshot", "server/core/watch/compaction-model", "with room in the summary"],
   ["watch/client-compaction-spares", "server/core/watch/compaction-model", "with room in the summary"],
+  ["log/short-segment-accepted", "server/core/wal/recover", "zeros from any byte"],
+  ["log/lost-segment-unseen", "server/core/wal/recover", "files that are missing"],
   ["state/scrub-end-unseen", "server/core/state/scrub", "stale and missing rows are detected"],
   ["state/revision-log-survives-snapshot", "server/core/state/revision-log", "a Raft snapshot replaces the metadata"],
   ["state/delayed-stamp-lowers-times", "server/core/state/revision-log", "skewed, delayed and reset clocks"],

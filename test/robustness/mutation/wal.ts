@@ -25,6 +25,20 @@ export const walMutants: readonly Mutant[] = [
       "const vote = save.entries.length === 0 ? undefined : save.hardState.vote;\n    this.#unwritten.addHardState({ ...save.hardState, vote });",
   },
   {
+    name: "log/short-segment-accepted",
+    description: "A truncated segment is taken for the end of the log.",
+    file: "server/core/wal/recover.ts",
+    line: "if (file.sizeBytes() < segmentBytes) throw",
+    broken: "if (false) throw",
+  },
+  {
+    name: "log/lost-segment-unseen",
+    description: "A WAL without its last segment is taken for complete.",
+    file: "server/core/wal/recover.ts",
+    line: "else if (hasSuccessor(file))",
+    broken: "else if (false)",
+  },
+  {
     name: "log/damage-taken-for-torn",
     description: "Corrupt durable entries are truncated as if they were a torn write.",
     file: "server/core/wal/recover.ts",

@@ -19,7 +19,7 @@ export function corruptWal(member: SimMember, random: Random): boolean {
   const path = `${folder}/${random.below(2) === 0 ? names.at(-1) : pick(random, names)}`;
   if (names.length === 0) return false;
   const nothing = { base: noEntryId, hardState: emptyHardState };
-  const { index } = recoverWal(member.disk.copy(), folder, nothing);
+  const { index } = recoverWal(member.disk.copy(), folder, 0, nothing);
   const bytes = member.disk.fileBytes(path);
   let end = bytes.length;
   while (end > 0 && bytes[end - 1] === 0) end--;

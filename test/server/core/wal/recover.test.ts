@@ -72,18 +72,17 @@ async function checkGoesOn(disk: MemoryDisk, expected: readonly string[], what: 
   await again.log.close();
 }
 
-test("a segment truncated at any byte of its last three frames recovers the preceding frames", async () => {
+test("zeros from any byte of the last three frames recover the preceding frames, and a truncation there is reported", async () => {
   const { disk, contents, places, path } = await record(smallSaves);
   const bytes = disk.fileBytes(path);
   const third = places.at(-3);
   const last = places.at(-1);
   assert(third !== undefined && last !== undefined);
   for (let size = third.from; size <= last.to; size++) {
-    const whole = places.filter(({ to }) => to <= size).length;
     // Test both a truncated file, as after an interrupted copy, and trailing zeros, as after a power loss.
     const short = disk.copy();
     short.replaceFile(path, bytes.subarray(0, size));
-    await checkGoesOn(short, contents[whole] as string[], `cut at byte ${size}`);
+    await assert.rejects(openLog(short, { random }), { code: "corrupt" }, `cut at byte ${size}`);
     const zeros = Buffer.concat([bytes.subarray(0, size), Buffer.alloc(bytes.length - size)]);
     const zeroed = disk.copy();
     zeroed.replaceFile(path, zeros);
@@ -191,10 +190,11 @@ test("files that are missing, swapped or older than their neighbours are reporte
   assert(names.length >= 5);
   const paths = names.map((name) => `${walDir}/${name}`);
   for (const [index, path] of paths.entries()) {
-    if (index === 0 || index === paths.length - 1) continue;
+    if (index === 0) continue;
     const without = disk.copy();
     without.remove(path);
     await assert.rejects(openLog(without, { segmentBytes: 2048 }), { code: "corrupt" }, `without ${path}`);
+    if (index === paths.length - 1) continue;
     const swapped = disk.copy();
     swapped.replaceFile(path, disk.fileBytes(paths[index + 1] as string));
     await assert.rejects(openLog(swapped, { segmentBytes: 2048 }), { code: "corrupt" }, `another file as ${path}`);
@@ -209,6 +209,16 @@ test("files that are missing, swapped or older than their neighbours are reporte
   const empty = disk.copy();
   empty.replaceFile(paths.at(-1) as string, Buffer.alloc(0));
   await assert.rejects(openLog(empty, { segmentBytes: 2048 }), { code: "corrupt" });
+});
+
+test("a segment that was extended for a large frame is reported if that frame is cut", async () => {
+  const { disk } = await record(
+    [saveOf(1, [entryOf(1, 1, "a")]), saveOf(2, [entryOf(2, 1, Buffer.alloc(5000, 1))])],
+    2048,
+  );
+  const path = `${walDir}/${disk.list(walDir).findLast((name) => name.endsWith(".log"))}`;
+  disk.replaceFile(path, disk.fileBytes(path).subarray(0, 4096));
+  await assert.rejects(openLog(disk, { segmentBytes: 2048 }), { code: "corrupt", message: /truncated/ });
 });
 
 test("a misplaced block from elsewhere in the WAL is detected", async () => {
