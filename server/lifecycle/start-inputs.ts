@@ -10,7 +10,7 @@ import { mayHaveFormerPeers } from "./bootstrap/former-cluster.ts";
 import type { JoinConfig } from "./bootstrap/join.ts";
 import { openDirectories } from "./bootstrap/register-data-dir.ts";
 import { mayExist, type RejoinFile } from "./bootstrap/rejoin-file.ts";
-import { MissingDataError, StartError } from "./datadir/identity.ts";
+import { hasBeenComplete, MissingDataError, StartError } from "./datadir/identity.ts";
 import { type Damage, readDamage } from "./datadir/quarantine.ts";
 import { type DataDirs, isSettingAside } from "./datadir/set-aside.ts";
 import { checkWalDir, defaultWalDir } from "./datadir/wal-dir.ts";
@@ -62,6 +62,8 @@ async function inspectWal({ disk, dir, walDir, randomId }: StartInputs): Promise
   try {
     const directories = hasDirectoryId(disk, dir) ? await openDirectories(disk, dir, randomId) : undefined;
     checkWalDir(disk, dir, walDir ?? defaultWalDir(dir), directories);
+    if (directories === undefined && hasBeenComplete(disk, dir))
+      throw new MissingDataError(`${dataFiles.directories.name} and the WAL are missing from ${dir}`);
     return { wal: "usable" };
   } catch (error) {
     if (!(error instanceof StartError)) throw error;

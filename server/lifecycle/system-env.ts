@@ -23,6 +23,14 @@ import type { Env } from "./env.ts";
 const hasStore = (dir: string): boolean =>
   disk.list(dir).includes(dataFiles.store.name) && storeExists(join(dir, dataFiles.store.name));
 
+/** Limits the time that the check before each open adds to a start. */
+const sampleBytes = 32 * 2 ** 20;
+
+async function checkStore(dir: string, maxBytes?: number): Promise<void> {
+  const storeDir = join(dir, dataFiles.store.name);
+  if (hasStore(dir)) await checkStoreFile(join(currentGeneration(storeDir), "data.mdb"), clock, maxBytes);
+}
+
 export const systemEnv: Env = {
   clock,
   disk,
@@ -48,6 +56,8 @@ export const systemEnv: Env = {
     // Do not create an empty store: it would supersede the real one, and would even pass the WAL check of a recently
     // restored member.
     if (!hasStore(dir) && (hasDirectoryId(disk, dir) || wasRestored(disk, dir))) throw missingStoreError(dir);
+    // LMDB crashes the process on a truncated or zeroed file.
+    await checkStore(dir, sampleBytes);
     const storeDir = join(dir, dataFiles.store.name);
     disk.makeDir(storeDir);
     const store = new LmdbStore({ dir: storeDir, clock, metrics, logger, checkRow });
@@ -61,10 +71,7 @@ export const systemEnv: Env = {
     }
   },
   hasStore,
-  async checkStore(dir) {
-    const storeDir = join(dir, dataFiles.store.name);
-    if (hasStore(dir)) await checkStoreFile(join(currentGeneration(storeDir), "data.mdb"), clock);
-  },
+  checkStore,
   async removeObsoleteStores(dir, logger) {
     await removeObsoleteGenerations(join(dir, dataFiles.store.name)).catch((error: unknown) => {
       logger.log("warn", "failed to remove the previous store; the next start will retry", { error: String(error) });

@@ -31,7 +31,7 @@ import {
 } from "../lifecycle/bootstrap/register-data-dir.ts";
 import { isDamage, recordDamage } from "../lifecycle/bootstrap/repair.ts";
 import type { ClusterCore } from "../lifecycle/context.ts";
-import type { Identity } from "../lifecycle/datadir/identity.ts";
+import { type Identity, recordCompletion } from "../lifecycle/datadir/identity.ts";
 import {
   checkNotQuarantined,
   liftQuarantine,
@@ -207,6 +207,7 @@ async function openData(options: MemberCoreOptions, replica: () => Replica) {
   if (!isForced) checkNotQuarantined(disk, dir);
   const directories = await openDirectories(disk, dir, options.randomId);
   onOpened(() => directories.close());
+  await recordCompletion(disk, dir);
   await claimWalDir(disk, dir, walDir, directories);
   const backend: Backend = new BufferedBackend(options.store, clock);
   onOpened(() => backend.close());

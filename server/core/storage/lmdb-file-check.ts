@@ -25,12 +25,17 @@ const pageSizes = [4096, 8192, 16_384, 32_768, 65_536];
 const treeFlag = 2;
 const pagesPerTurn = 4096;
 
-/** @throws StorageError `corrupt` */
-export async function checkStoreFile(path: string, clock: Clock): Promise<void> {
+/**
+ * @param sampleBytes Of a larger file, about this much of the tables' leaves is read, evenly spread. A file that may be
+ *   truncated is read whole.
+ * @throws StorageError `corrupt`
+ */
+export async function checkStoreFile(path: string, clock: Clock, sampleBytes = Infinity): Promise<void> {
   const descriptor = openSync(path, "r");
   try {
     let pages = 0;
-    for (const _ of new FileCheck(path, descriptor).run()) if (++pages % pagesPerTurn === 0) await nextTurn(clock);
+    for (const _ of new FileCheck(path, descriptor, sampleBytes).run())
+      if (++pages % pagesPerTurn === 0) await nextTurn(clock);
   } finally {
     closeSync(descriptor);
   }
@@ -49,8 +54,11 @@ class FileCheck {
   readonly #isClaimed: Uint8Array;
   /** The file may end before pages that are free. */
   #pagesBeyondFile = 0;
+  /** One in this many leaves of the tables is read. */
+  readonly #leafStride: number;
+  #leaves = 0;
 
-  constructor(path: string, descriptor: number) {
+  constructor(path: string, descriptor: number, sampleBytes: number) {
     this.#path = path;
     this.#descriptor = descriptor;
     const first = this.#read(0, metaBytes);
@@ -66,6 +74,9 @@ class FileCheck {
     this.#expect(second.getUint32(48, isLittleEndian) === this.#pageBytes, 1);
     this.#meta = uint64At(second, 152) > uint64At(first, 152) ? second : first;
     this.#isClaimed = new Uint8Array(Math.floor(fstatSync(descriptor).size / this.#pageBytes)).fill(1, 0, metaPages);
+    const { length: pages } = this.#isClaimed;
+    const isWhole = uint64At(this.#meta, 144) < pages;
+    this.#leafStride = isWhole ? Math.max(1, Math.ceil((pages * this.#pageBytes) / sampleBytes)) : 1;
   }
 
   *run(): Iterable<void> {
@@ -81,7 +92,7 @@ class FileCheck {
     this.#expect(leaf.flagsOf(index) === treeFlag && leaf.valueBytes(index) === treeBytes, "a table");
     const tree = treeAt(leaf.bytes, leaf.valueAt(index));
     this.#expect(tree.flags === 0, "a table");
-    return this.#checkTree(tree, (rows, row) => this.#checkValue(rows, row));
+    return this.#checkTree(tree, (rows, row) => this.#checkValue(rows, row), this.#leafStride);
   }
 
   *#checkValue(leaf: Page, index: number): Iterable<void> {
@@ -116,15 +127,16 @@ class FileCheck {
     }
   }
 
-  *#checkTree({ depth, rows, root }: Tree, visit: RowVisitor): Iterable<void> {
-    const found = depth === 0 ? 0 : yield* this.#checkPage(root, depth, visit);
+  *#checkTree({ depth, rows, root }: Tree, visit: RowVisitor, stride = 1): Iterable<void> {
+    const found = depth === 0 ? 0 : yield* this.#checkPage(root, depth, visit, stride);
     // The root of an empty tree has all bits set.
-    this.#expect(found === rows && (depth > 0 || root === 2 ** 64), "a tree");
+    this.#expect((found === rows || stride > 1) && (depth > 0 || root === 2 ** 64), "a tree");
   }
 
-  /** Returns the number of rows below the page. */
-  *#checkPage(number: number, depth: number, visit: RowVisitor): Generator<void, number> {
+  /** Returns the number of rows below the page, in the leaves that were read. */
+  *#checkPage(number: number, depth: number, visit: RowVisitor, stride: number): Generator<void, number> {
     this.#claim(number);
+    if (depth === 1 && this.#leaves++ % stride !== 0) return 0;
     const page = new Page(this.#pageBytes);
     // LMDB takes a page of a later transaction for its own copy, and writes to the read-only map.
     this.#expect(
@@ -135,7 +147,7 @@ class FileCheck {
     let rows = depth === 1 ? page.count : 0;
     for (let index = 0; index < page.count; index++) {
       if (depth === 1) yield* visit(page, index);
-      else rows += yield* this.#checkPage(page.childOf(index), depth - 1, visit);
+      else rows += yield* this.#checkPage(page.childOf(index), depth - 1, visit, stride);
     }
     return rows;
   }

@@ -13,7 +13,7 @@ import {
 } from "../../core/state/feature-version.ts";
 import { CorruptFileError, readCheckedJson, writeCheckedJson } from "../../lib/checked-json.ts";
 import { dataFiles } from "../../lib/data-files.ts";
-import type { Disk } from "../../lib/disk.ts";
+import { type Disk, isNoSpaceError } from "../../lib/disk.ts";
 import type { RunningCluster } from "../../peers/fetch-cluster.ts";
 
 export interface Identity {
@@ -84,6 +84,8 @@ interface IdentityFile {
   readonly format: number;
   /** The WAL and the store may hold entries and rows of this cluster feature version. Absent: 1. */
   readonly featureVersion?: number;
+  /** `true` until the first start has written `directories.json`. Earlier builds omit it. */
+  readonly isNew?: boolean;
   readonly memberId: string;
   readonly clusterId: string;
   readonly initialMembers: readonly IdentityFilePeer[];
@@ -219,6 +221,29 @@ export function wasRestored(disk: Disk, dir: string): boolean {
   return initialMembers.length > 0 && clusterId !== clusterIdOf(initialMembers.map(({ id }) => id));
 }
 
+/**
+ * Returns whether the member has had all its files, so that a missing one is lost and not a sign of an interrupted first
+ * start. False if `identity.json` is missing or unusable, which {@link loadIdentity} handles.
+ */
+export function hasBeenComplete(disk: Disk, dir: string): boolean {
+  if (storedFormat(disk, dir) !== currentFormat) return false;
+  const { isNew } = readCheckedJson(disk, join(dir, fileName)) as IdentityFile;
+  // The restore of an earlier build has not recorded that its member is new.
+  return !(isNew ?? wasRestored(disk, dir));
+}
+
+/** Durably makes {@link hasBeenComplete} true. Call it once `directories.json` exists. */
+export async function recordCompletion(disk: Disk, dir: string): Promise<void> {
+  if (!hasIdentity(disk, dir) || hasBeenComplete(disk, dir)) return;
+  const path = join(dir, fileName);
+  try {
+    await writeCheckedJson(disk, dir, path, { ...readCheckedJson(disk, path), isNew: false });
+  } catch (error) {
+    // A member must be able to start on a full disk. The next start retries.
+    if (!isNoSpaceError(error)) throw error;
+  }
+}
+
 /** Returns the storage schema version. Undefined if `identity.json` is missing or corrupt, which {@link loadIdentity} handles. */
 export function storedFormat(disk: Disk, dir: string): number | undefined {
   if (!hasIdentity(disk, dir)) return undefined;
@@ -251,6 +276,7 @@ function writeIdentity(disk: Disk, dir: string, identity: StoredIdentity): Promi
   const content: IdentityFile = {
     format: currentFormat,
     featureVersion: identity.featureVersion,
+    isNew: true,
     memberId: identity.memberId.toString(16),
     clusterId: identity.clusterId.toString(16),
     initialMembers: identity.initialMembers.map(({ id, peerUrls }) => ({ id: id.toString(16), peerUrls })),

@@ -13,6 +13,14 @@ export const startMutants: readonly (Mutant & { readonly killedBy: readonly [fil
     killedBy: ["start-plan", "a member that has had data"],
   },
   {
+    name: "start/identity-alone-is-new",
+    description: "A member that has lost everything but its identity serves an empty store.",
+    file: "server/lifecycle/start-inputs.ts",
+    line: "directories === undefined && hasBeenComplete(disk, dir)",
+    broken: "false",
+    killedBy: ["first-start", "an identity alone"],
+  },
+  {
     name: "start/founds-over-set-aside-data",
     description: "A member founds a cluster, which deletes the data that its repair has set aside.",
     file,

@@ -7,6 +7,7 @@ import { CorruptRecordError } from "../../../server/core/state/errors.ts";
 import { StorageError } from "../../../server/core/storage/backend.ts";
 import { WalError } from "../../../server/core/wal/wal-error.ts";
 import { InvariantError } from "../../../server/lib/assert.ts";
+import { CorruptFileError } from "../../../server/lib/checked-json.ts";
 import { DataDirLockedError } from "../../../server/lifecycle/datadir/dir-lock.ts";
 import { recoveryAdvice, StartError } from "../../../server/lifecycle/datadir/identity.ts";
 
@@ -27,6 +28,8 @@ export function explainFailure(error: unknown, config: MemberConfig): StartFailu
   if (error instanceof DataDirLockedError) {
     return { message, advice: "Stop that process, or choose another --data-dir.", isExpected: true };
   }
+  if (error instanceof StartError && error.cause instanceof CorruptFileError)
+    return { message, advice: corruptionAdvice, isExpected: true };
   if (error instanceof StartError) return { message, advice: adviceForSystem(error.cause, config), isExpected: true };
   if (error instanceof CorruptStoreError) return { message, advice: recoveryAdvice, isExpected: true };
   if (error instanceof CorruptRecordError)
