@@ -112,10 +112,15 @@ export class S3Store implements ObjectStore {
 
   async *list(namePrefix: string, abortSignal: AbortSignal): ReturnType<ObjectStore["list"]> {
     const { bucket, prefix } = this.#address;
-    const request = { Bucket: bucket, Prefix: prefix + namePrefix, Delimiter: "/" };
-    for await (const page of paginateListObjectsV2({ client: this.#client }, request, { abortSignal }))
-      for (const { Key = "", Size = 0, LastModified } of page.Contents ?? [])
-        yield { name: Key.slice(prefix.length), sizeBytes: Size, modifiedAtMs: LastModified?.getTime() ?? Date.now() };
+    // A directory bucket lists only prefixes that end in a slash.
+    const request = { Bucket: bucket, Prefix: prefix, Delimiter: "/" };
+    for await (const page of paginateListObjectsV2({ client: this.#client }, request, { abortSignal })) {
+      for (const { Key = "", Size = 0, LastModified } of page.Contents ?? []) {
+        const name = Key.slice(prefix.length);
+        if (name.startsWith(namePrefix))
+          yield { name, sizeBytes: Size, modifiedAtMs: LastModified?.getTime() ?? Date.now() };
+      }
+    }
   }
 
   async *read(name: string, abortSignal: AbortSignal, range?: ByteRange): Chunks {
@@ -158,7 +163,11 @@ export class S3Store implements ObjectStore {
     for await (const { name } of this.list("", signal))
       if (name.endsWith(partSuffix)) marked.push(name.slice(0, -partSuffix.length));
     for (const name of marked.filter(isStale)) {
-      const isListed = await this.#abortUploads(name, isStale, signal);
+      const isListed = await this.#abortUploads(name, isStale, signal).catch((error: S3ServiceException) => {
+        // A directory bucket rejects an exact key as a prefix.
+        if (error.$metadata?.httpStatusCode !== 400) throw error;
+        return this.#abortUploads("", isStale, signal);
+      });
       await this.remove(name + partSuffix, signal);
       if (!isListed) {
         throw new Error(

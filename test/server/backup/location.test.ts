@@ -179,6 +179,31 @@ async function checkUploadThroughProxy(t: TestContext, s3: SeaweedFs): Promise<v
   );
 }
 
+/** The front rejects the prefixes that AWS documents as unsupported for directory buckets. */
+async function checkDirectoryBucket(t: TestContext, s3: SeaweedFs): Promise<void> {
+  const { bucket: Bucket, endpoint } = parseLocation(s3.url(""))!;
+  const isUnsupported = (url: URL): boolean => !/(^|\/)$/.test(url.searchParams.get("prefix") ?? "");
+  const port = await startFront(
+    t,
+    (url) => (isUnsupported(url) ? s3Error(400, "InvalidRequest") : undefined),
+    endpoint,
+  );
+  const Key = `directory/${backupNameOf(infoAt(0))}`;
+  await s3.client.send(new CreateMultipartUploadCommand({ Bucket, Key }));
+  await s3.client.send(new PutObjectCommand({ Bucket, Key: `${Key}.part`, Body: "" }));
+  await withLocation(`s3://${Bucket}/directory?endpoint=http://127.0.0.1:${port}`, async (location) => {
+    for (const hour of [2, 1])
+      await location.upload(infoAt(hour), Readable.from([randomBytes(5)]), async () => {}, signal);
+    await location.removeIncomplete(0xefn, infoAt(3).createdAtMs, signal);
+    assert.deepEqual(
+      (await location.list(signal)).map(({ revision }) => revision),
+      [101, 102],
+    );
+  });
+  const { Uploads = [] } = await s3.client.send(new ListMultipartUploadsCommand({ Bucket, Prefix: "directory/" }));
+  assert.deepEqual(Uploads, []);
+}
+
 /** SeaweedFS verifies a checksum, but unlike AWS does not require one for Object Lock, so the front does. */
 async function checkObjectLock(t: TestContext, s3: SeaweedFs): Promise<void> {
   const Bucket = "locked";
@@ -410,6 +435,7 @@ test("an S3 prefix lists only complete, verified backups", async (t) => {
   });
 
   await checkObjectLock(t, s3);
+  await checkDirectoryBucket(t, s3);
   await checkUploadListings(t, s3);
   await checkUploadThroughProxy(t, s3);
 
