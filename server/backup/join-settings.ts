@@ -19,9 +19,8 @@ interface JoinSettings {
 /** It has the schedule that the flags default to, because a join command repeats any other. */
 const off: JoinSettings = { location: "none", intervalMs: 3_600_000n, maxBackups: 72n };
 
-/** @param hasDefault Whether a member without `--backup-location` would keep backups. */
-export function joinSettingsOf(backup: OwnBackupSettings | undefined, hasDefault: boolean): JoinSettings | undefined {
-  if (backup === undefined) return hasDefault ? off : undefined;
+export function joinSettingsOf(backup: OwnBackupSettings | undefined): JoinSettings {
+  if (backup === undefined) return off;
   const { location, intervalMs, maxBackups, isLocal } = backup;
   return { location: isLocal ? "" : location, intervalMs: BigInt(intervalMs), maxBackups: BigInt(maxBackups) };
 }

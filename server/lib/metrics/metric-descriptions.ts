@@ -355,7 +355,7 @@ export const descriptions: { readonly [name: string]: Description } = {
   quorate_backup_interval_seconds: { kind: "gauge", help: "Time between scheduled backups; 0 if they are disabled." },
   quorate_backup_local: {
     kind: "gauge",
-    help: "1 if the member keeps its backups in its data directory, which is the default with managed certificates.",
+    help: "1 if the member keeps its backups in its data directory, which is the default.",
   },
   quorate_backup_consecutive_failures: {
     kind: "gauge",

@@ -95,7 +95,7 @@ export function createTokenService(options: TokenServiceOptions): BoundService {
         token: formatJoinToken(token),
         info: tokens().find(({ id }) => id === token.id),
         joinUrls: voters.flatMap(({ peerUrls }) => peerUrls),
-        backup: joinSettingsOf(backup, hasManagedCertificates),
+        backup: joinSettingsOf(backup),
       };
     }),
     tokenList: interceptor.unary(path("TokenList"), async (_request, _context, caller) => {

@@ -1,4 +1,4 @@
-// Members with managed certificates keep backups in their data directories, unless they are told otherwise.
+// Members keep backups in their data directories, unless they are told otherwise.
 import assert from "node:assert/strict";
 import { copyFileSync, existsSync, readdirSync, rmSync, statSync, truncateSync } from "node:fs";
 import { join, resolve } from "node:path";
@@ -6,7 +6,9 @@ import { test } from "node:test";
 import { backupNameOf, parseBackupName } from "../../../server/backup/location.ts";
 import { currentGeneration } from "../../../server/core/storage/generations.ts";
 import { systemDisk } from "../../../server/lib/system/system-disk.ts";
+import { startTestServer } from "../../../server/testing/index.ts";
 import { resolveConfig } from "../../../tools/cli/serve/resolve-config.ts";
+import { quorateTarget } from "../../support/server-under-test.ts";
 import { waitFor } from "../../support/wait.ts";
 import { runInProcess } from "../../tools/cli/run-program.ts";
 import { asRoot, ManagedCluster, type Node, untilVoter } from "../pki/managed-cluster.ts";
@@ -19,7 +21,7 @@ const untilBackup = (node: Node) => waitFor("the member has a backup", () => bac
 const findingsOf = async (node: Node): Promise<{ code: string; level: string; text: string }[]> =>
   JSON.parse(`${(await runInProcess(["doctor", `--pki-dir=${node.pki.path}`])).stdout}`);
 
-test("backups are local by default with managed certificates, and `none` turns them off", async () => {
+test("backups are local by default, and `none` turns them off", async () => {
   const local = { location: resolve("d/backups"), intervalMs: 12 * hourMs, maxBackups: 5, isLocal: true };
   for (const [flags, isInit, expected] of [
     ["", true, local],
@@ -29,12 +31,23 @@ test("backups are local by default with managed certificates, and `none` turns t
     ["--backup-location=none", true, undefined],
     ["--backup-location=", true, undefined],
     ["--backup-location=none", false, undefined],
-    ["", false, undefined],
+    ["", false, local],
   ] as const) {
     const resolved = await resolveConfig(`--data-dir=d ${flags}`.trim().split(" "), {}, isInit);
     assert(resolved.kind === "config");
     assert.deepEqual([resolved.config.member.backup, resolved.config.warnings], [expected, []], flags);
   }
+});
+
+test("a member without any flag saves a backup, and a test server saves none", async () => {
+  await using member = await quorateTarget().start();
+  const dir = join(member.dataDir, "backups");
+  await waitFor("the member has a backup", () => existsSync(dir) && readdirSync(dir).some(parseBackupName));
+  await using server = await startTestServer();
+  assert.doesNotMatch(
+    await (await fetch(`${server.endpoint}/metrics`)).text(),
+    /^quorate_backup_interval_seconds [^0]/m,
+  );
 });
 
 test("a join command repeats the choice of backups, but not a member's own directory", async () => {

@@ -50,7 +50,7 @@ function isJournal(): boolean {
 /** The output of `quorate init`. The token makes its reader root, so only a terminal gets it. */
 function initializedText(config: MemberConfig, token: string, program: string, client: string): string {
   const urls = shellQuote(config.initialAdvertisePeerUrls.join());
-  const command = `${program} --join ${urls} --token ${token}${backupFlags(joinSettingsOf(config.backup, true))}`;
+  const command = `${program} --join ${urls} --token ${token}${backupFlags(joinSettingsOf(config.backup))}`;
   const joining = process.stdout.isTTY
     ? `To add a member, run this on its machine within 24 hours:\n\n  ${command}`
     : `To add a member, get its join command with:\n\n  ${client} token create`;

@@ -271,7 +271,7 @@ export const flagGroups: readonly FlagGroup[] = [
       flag.string(
         "backup-location",
         "Directory or s3://bucket/prefix for scheduled backups; add ?endpoint=URL for other S3 servers. " +
-          "With managed certificates, the default is <data-dir>/backups. `none` disables them.",
+          "The default is <data-dir>/backups. `none` disables them.",
       ),
       flag.duration("backup-interval", "Time between scheduled backups; 12h in the default location.", "1h"),
       flag.integer("max-backups", "Number of scheduled backups that are retained; 5 in the default location.", "72"),

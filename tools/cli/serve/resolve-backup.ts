@@ -9,19 +9,15 @@ import type { SettingsTable } from "./settings-table.ts";
 /** The schedule of the default location, as in k3s. It is sparser than that of the flags, because it uses the data volume. */
 export const localSchedule = { intervalMs: 12 * 3_600_000, maxBackups: 5 } as const;
 
-/**
- * Returns undefined if backups are disabled.
- *
- * @param managedDataDir The data directory of a member with managed certificates, which has backups by default.
- */
+/** Returns undefined if backups are disabled. */
 export function resolveBackup(
   table: SettingsTable,
-  managedDataDir: string | undefined,
+  dataDir: string,
   problems: Problem[],
   warnings: string[],
 ): BackupConfig | undefined {
   const isSet = (name: string): boolean => table.setting(name) !== undefined;
-  const isLocal = managedDataDir !== undefined && !isSet("backup-location");
+  const isLocal = !isSet("backup-location");
   const location = table.string("backup-location");
   const intervalMs =
     isLocal && !isSet("backup-interval") ? localSchedule.intervalMs : table.durationMs("backup-interval");
@@ -30,10 +26,10 @@ export function resolveBackup(
   if (intervalMs < 1000 || intervalMs % 1000 !== 0)
     problems.push(table.problem("backup-interval", "at least 1s, in whole seconds", "1h"));
   if (maxBackups < 1) problems.push(table.problem("max-backups", "at least 1", "72"));
-  if (isLocal) return { location: resolve(managedDataDir, dataFiles.backups.name), intervalMs, maxBackups, isLocal };
+  if (isLocal) return { location: resolve(dataDir, dataFiles.backups.name), intervalMs, maxBackups, isLocal };
   if (location === "" || location === "none") {
     for (const name of ["backup-interval", "max-backups"])
-      if (isSet(name)) warnings.push(`${table.label(name)} has no effect without --backup-location`);
+      if (isSet(name)) warnings.push(`${table.label(name)} has no effect, because backups are turned off`);
     return undefined;
   }
   try {

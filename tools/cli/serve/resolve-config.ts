@@ -94,7 +94,7 @@ export async function resolveConfig(
     warnings.push(`${label}=${text} is ignored, because TLS is configured. Set --${flag.name}`);
   }
   const discovery = resolveDiscovery(merged.table, problems);
-  const configured = resolveMember(merged.table, environment, pki !== undefined, problems, warnings);
+  const configured = resolveMember(merged.table, environment, problems, warnings);
   const log = resolveLog(merged.table, problems);
   problems.push(...(await checkSidecars(merged.table, environment)));
   if (problems.length > 0) return { kind: "problems", problems, warnings };
@@ -121,7 +121,6 @@ async function fileSettings(parts: readonly Settings[]): Promise<Settings> {
 function resolveMember(
   table: SettingsTable,
   environment: Environment,
-  hasManagedCertificates: boolean,
   problems: Problem[],
   warnings: string[],
 ): MemberConfig {
@@ -144,7 +143,7 @@ function resolveMember(
   const maxFeatureVersion = table.integer("max-feature-version");
   const progressMs = table.durationMs("watch-progress-notify-interval");
   const dataDir = table.setting("data-dir")?.text ?? `${name}.quorate`;
-  const backup = resolveBackup(table, hasManagedCertificates ? dataDir : undefined, problems, warnings);
+  const backup = resolveBackup(table, dataDir, problems, warnings);
   return {
     name,
     dataDir,

@@ -123,6 +123,12 @@ test("defaults match etcd's, except for the data directory", async () => {
     autoCompaction: { mode: "adaptive", retentionMs: 86_400_000 },
     autoDefrag: true,
     autoDisarm: true,
+    backup: {
+      location: join(process.cwd(), "default.quorate", "backups"),
+      intervalMs: 43_200_000,
+      maxBackups: 5,
+      isLocal: true,
+    },
     maintenanceIntervals: {
       corruptCheckIntervalMs: 3_600_000,
       corruptCheckDelayMs: 30_000,
@@ -183,7 +189,10 @@ test("--history-retention applies unless etcd's auto-compaction flags are set", 
 test("backup flags are validated, and credentials in the location are not repeated", async () => {
   const { member } = await configOf(["--backup-location=s3://b/p"]);
   assert.deepEqual(member.backup, { location: "s3://b/p", intervalMs: 3_600_000, maxBackups: 72 });
-  assert.match((await configOf(["--max-backups=5"])).warnings.join(), /no effect without --backup-location/);
+  assert.match(
+    (await configOf(["--max-backups=5", "--backup-location=none"])).warnings.join(),
+    /no effect, because backups/,
+  );
   const problems = await problemsOf(["--backup-location=s3://k:hunter2@b", "--backup-interval=0s", "--max-backups=0"]);
   assert.deepEqual(
     problems.map(({ label }) => label),
