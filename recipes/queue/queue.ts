@@ -16,10 +16,11 @@ import {
 import { backoffMs, noJitter } from "../../sdk/internal/backoff.ts";
 import { checkCallOptions, checkChoice, checkOptions, checkPositiveInteger } from "../../sdk/internal/options.ts";
 import { warnFor } from "../../sdk/internal/warn.ts";
-import { encodeValue, toMs } from "../../sdk/internal.ts";
+import { type EncodedValue, encodeForWrite, toMs, validationOf } from "../../sdk/internal.ts";
 import { SharedWriters } from "../internal/batcher.ts";
 import { rollingDeployMs } from "../internal/rolling-deploy.ts";
 import { toRunTimeoutMs } from "../internal/run-monitor.ts";
+import { OrderedValidation } from "../internal/validation.ts";
 import { readTxn, type WaitDeadline, waitForCluster, waitForOthers } from "../internal/waiting.ts";
 import { checkedName } from "../ownership/contenders.ts";
 import { type SessionInit, sessionsOf } from "../session/session-source.ts";
@@ -119,6 +120,7 @@ export class Queue<T = string> {
   readonly #producerName: string;
   readonly #decodeTimeoutMs: number;
   readonly #source: ItemSource<T>;
+  readonly #validation = new OrderedValidation();
 
   /**
    * Sends no requests.
@@ -199,12 +201,15 @@ export class Queue<T = string> {
     const items = [...values].map((value, index) => {
       const id = idOf === undefined ? generateId(this.#context.client.random) : checkedId(idOf(value, index));
       const record = { id, hasCustomId: idOf !== undefined, priority, failures: 0, isSuspect: false };
-      return { record, value: this.#encode(value), dueMs };
+      const { bytes, validation } = this.#encode(value);
+      return { record, value: bytes, dueMs, validation };
     });
+    const validation = validationOf(items);
+    const call = validation ? await this.#validation.wait(this.#context.client, validation, waitOptions) : waitOptions;
     // A producer also checks, because it may be the only process that is left.
     BacklogMonitor.shared(this.#context).checkIfDue();
     return producers.use(this.#context.sessions, this.#producerName, this.#producer, (producer) =>
-      producer.add(items, waitOptions),
+      producer.add(items, call),
     );
   }
 
@@ -296,10 +301,11 @@ export class Queue<T = string> {
     };
   }
 
-  #encode(value: T): Uint8Array {
+  #encode(value: T): EncodedValue {
+    const { bytes, validation } = encodeForWrite(this.#codec, value, this.name);
     // Copy the bytes: the write may be delayed, and the caller may reuse its buffer.
-    const encoded = bytesCodec.encode(encodeValue(this.#codec, value, this.name));
-    if (encoded.byteLength <= maxValueBytes) return encoded;
+    const encoded = bytesCodec.encode(bytes);
+    if (encoded.byteLength <= maxValueBytes) return { bytes: encoded, validation };
     const text = `invalid item for queue ${this.name}: expected at most ${maxValueBytes} bytes, got ${encoded.byteLength}`;
     throw new InvalidArgumentError(`${text}; store the payload elsewhere and enqueue a reference`);
   }

@@ -16,9 +16,10 @@ import {
   stringCodec,
 } from "../../sdk/index.ts";
 import { checkChoice, checkOptions } from "../../sdk/internal/options.ts";
-import { encodeValue } from "../../sdk/internal.ts";
+import { encodeForWrite } from "../../sdk/internal.ts";
 import { checkClient } from "../internal/check-client.ts";
 import { commitSettled } from "../internal/settled-commit.ts";
+import { waitForValidation } from "../internal/validation.ts";
 import { retry, type WaitDeadline, waitForCluster } from "../internal/waiting.ts";
 import { checkedName, uniquePart } from "../ownership/contenders.ts";
 import { RetentionLeases, toRetentionMs } from "./retention-leases.ts";
@@ -84,8 +85,9 @@ export class Topic<T = string> {
    *   published unless `outcome` is `unknown`.
    */
   async publish(value: T, options: CallOptions = {}): Promise<bigint> {
-    const encoded = encodeValue(this.#codec, value, this.name);
-    return waitForCluster(this.#client, `topic ${this.name}`, options, (deadline) => this.#publish(encoded, deadline));
+    const { bytes, validation } = encodeForWrite(this.#codec, value, this.name);
+    const call = validation === undefined ? options : await waitForValidation(this.#client, validation, options);
+    return waitForCluster(this.#client, `topic ${this.name}`, call, (deadline) => this.#publish(bytes, deadline));
   }
 
   /** Starts reading new messages, or resumes a named reader. See {@link TopicReader}. */

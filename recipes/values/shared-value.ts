@@ -1,11 +1,12 @@
 // A shared value with atomic updates and change notifications.
 
 import { type CallOptions, type Client, type Codec, stringCodec } from "../../sdk/index.ts";
-import { onAbort } from "../../sdk/internal/abort.ts";
+import { onAbort, raceAbort } from "../../sdk/internal/abort.ts";
 import { checkOptions } from "../../sdk/internal/options.ts";
-import { decodeValue, encodeValue } from "../../sdk/internal.ts";
+import { decodeValue, encodeForWrite } from "../../sdk/internal.ts";
 import { LatestQueue } from "../internal/latest-queue.ts";
 import { ListWatch } from "../internal/list-watch.ts";
+import { waitForValidation } from "../internal/validation.ts";
 import { isRetryable, type WaitDeadline } from "../internal/waiting.ts";
 import type { RecipeOptions } from "../options.ts";
 import { sessionsOf } from "../session/session-source.ts";
@@ -67,7 +68,7 @@ export class SharedValue<T = string> {
     return this.#read(await this.#value.withDeadline(options, (deadline) => this.#value.read(deadline)));
   }
 
-  /** Replaces the value unconditionally, even one that the codec rejects, and returns the new snapshot. */
+  /** Replaces the value unconditionally, even a stored one that the codec rejects, and returns the new snapshot. */
   async set(value: T, options: CallOptions = {}): Promise<ValueSnapshot<T>> {
     return this.#update(async () => value, options);
   }
@@ -77,10 +78,9 @@ export class SharedValue<T = string> {
    * `undefined` if the key has changed.
    */
   async compareAndSet(modRevision: bigint, value: T, options: CallOptions = {}): Promise<ValueSnapshot<T> | undefined> {
-    const encoded = encodeValue(this.#codec, value, this.name);
-    const changed = await this.#value.withDeadline(options, (deadline) =>
-      this.#replace(modRevision, encoded, deadline),
-    );
+    const { bytes, validation } = encodeForWrite(this.#codec, value, this.name);
+    const call = validation === undefined ? options : await waitForValidation(this.#client, validation, options);
+    const changed = await this.#value.withDeadline(call, (deadline) => this.#replace(modRevision, bytes, deadline));
     return changed === undefined ? undefined : { value, modRevision: changed };
   }
 
@@ -100,8 +100,9 @@ export class SharedValue<T = string> {
       let value!: T;
       const modRevision = await this.#value.update(async (stored) => {
         value = await change(stored);
-        const encoded = encodeValue(this.#codec, value, this.name);
-        return stored !== undefined && Buffer.compare(encoded, stored.value) === 0 ? undefined : encoded;
+        const { bytes, validation } = encodeForWrite(this.#codec, value, this.name);
+        if (validation !== undefined) await raceAbort(validation, deadline.signal);
+        return stored !== undefined && Buffer.compare(bytes, stored.value) === 0 ? undefined : bytes;
       }, deadline);
       return { value, modRevision };
     });

@@ -4,6 +4,7 @@ import { CodecError } from "../errors.ts";
 import { checkJsonDepth } from "../internal/json-fields.ts";
 import { isPromiseLike } from "../internal/maybe-promise.ts";
 import { encodeText } from "./keys.ts";
+import { stringifyLossless } from "./lossless-json.ts";
 
 /**
  * Converts values to bytes and back. `decode` may return a promise, for asynchronous schemas. The SDK wraps errors from
@@ -71,24 +72,50 @@ export type SchemaInput<S> = S extends StandardSchema<infer Input, infer _Output
 /** The output type of a Standard Schema. */
 export type SchemaOutput<S> = S extends StandardSchema<infer _Input, infer Output> ? Output : never;
 
-/** JSON without validation. Values decode to `unknown`, and may be nested 1,000 levels deep. */
+/**
+ * JSON without a schema. Values decode to `unknown`, and may be nested 1,000 levels deep. A write is refused if JSON would
+ * drop content: a Map, Set, Error, function, invalid Date, NaN, or `undefined` in an array. A valid Date becomes a string.
+ */
 export function jsonCodec(): Codec<unknown>;
-/** JSON that is validated with a Standard Schema on every read. Values decode to the schema's output type. */
+/**
+ * JSON that is validated with a Standard Schema. Values decode to the schema's output type. A write is also refused if the
+ * schema rejects the value's JSON, in which a Date is a string. The value is stored as it was given, without transforms.
+ * Writers wait for an asynchronous schema, which a direct call of `encode` cannot.
+ */
 export function jsonCodec<S extends StandardSchema>(schema: S): Codec<SchemaOutput<S>, SchemaInput<S>>;
 export function jsonCodec(schema?: StandardSchema): Codec<unknown> {
-  return {
-    name: "json",
-    encode: (value) => {
-      const text = JSON.stringify(value);
-      if (text === undefined) throw new TypeError(`a value of type ${typeof value} cannot be serialized as JSON`);
-      checkJsonDepth(text);
-      return stringCodec.encode(text);
-    },
-    decode: (stored) => {
-      const parsed = parseJson(strictDecoder.decode(stored));
-      return schema === undefined ? parsed : validate(schema, parsed);
-    },
+  const decode = (stored: Uint8Array): unknown => {
+    const parsed = parseJson(strictDecoder.decode(stored));
+    return schema === undefined ? parsed : validate(schema, parsed);
   };
+  if (schema === undefined) return { name: "json", encode: serializeJson, decode };
+  const encode = (value: unknown): Uint8Array => {
+    const bytes = serializeJson(value);
+    const output = decode(bytes);
+    // It is too late to refuse the value. `encodeForWrite` runs the steps itself, and passes the promise on.
+    if (isPromiseLike(output)) output.then(undefined, () => undefined);
+    return bytes;
+  };
+  const steps: EncodingSteps<unknown> = { serialize: serializeJson, check: decode };
+  return { name: "json", encode: Object.assign(encode, { [stepsKey]: steps }), decode };
+}
+
+/** The parts of an `encode` that validates. They are a property of that function, so a codec that replaces it has none. */
+interface EncodingSteps<In> {
+  serialize(value: In): Uint8Array;
+  /** Throws, or returns a promise that rejects, if no reader would accept the bytes. */
+  check(bytes: Uint8Array): unknown;
+}
+
+const stepsKey = Symbol.for("quorate.encodingSteps");
+
+const stepsOf = <In>({ encode }: Codec<unknown, In>): EncodingSteps<In> | undefined =>
+  (encode as { readonly [stepsKey]?: EncodingSteps<In> } | undefined)?.[stepsKey];
+
+function serializeJson(value: unknown): Uint8Array {
+  const text = stringifyLossless(value);
+  checkJsonDepth(text);
+  return stringCodec.encode(text);
 }
 
 /** The errors of `JSON.parse` quote the text, which may be a secret. They are logged, and stored in dead letters. */
@@ -126,10 +153,38 @@ function outputOf<Output>(result: StandardResult<Output>): Output {
   throw new CodecError(`schema validation failed: ${texts.join("; ")}`, { issues });
 }
 
-/** Encodes a value. Throws a {@link CodecError} that names `key` on failure. */
+/** A value that is about to be written. */
+export interface EncodedValue {
+  readonly bytes: Uint8Array;
+  /** Set if the schema is asynchronous. The write must wait for it, and it rejects with a {@link CodecError}. */
+  readonly validation: Promise<unknown> | undefined;
+}
+
+/** Encodes a value for any writer, and checks that the codec's schema accepts the result. Throws like {@link encodeValue}. */
+export function encodeForWrite<In>(codec: Codec<unknown, In>, value: In, key: string): EncodedValue {
+  const bytes = encodeValue(codec, value, key);
+  const refuse = (cause: unknown): never => {
+    const reason = `${describeCodecError(codec, cause)}; the schema must accept the value's JSON, in which a Date is a string`;
+    throw new CodecError(`failed to encode the value of ${key}: ${reason}`, { cause, key });
+  };
+  try {
+    const output = stepsOf(codec)?.check(bytes);
+    const validation = isPromiseLike(output) ? Promise.resolve(output).catch(refuse) : undefined;
+    // An operation that is never committed has nobody to tell.
+    validation?.catch(() => undefined);
+    return { bytes, validation };
+  } catch (cause) {
+    return refuse(cause);
+  }
+}
+
+/**
+ * Encodes a value without its schema, because a stored value that it is compared with may be invalid too. Throws a
+ * {@link CodecError} that names `key` on failure.
+ */
 export function encodeValue<In>(codec: Codec<unknown, In>, value: In, key: string): Uint8Array {
   try {
-    const encoded: unknown = codec.encode(value);
+    const encoded: unknown = stepsOf(codec)?.serialize(value) ?? codec.encode(value);
     if (encoded instanceof Uint8Array) return encoded;
     throw new TypeError(`expected the codec to return a Uint8Array, got ${typeof encoded}`);
   } catch (cause) {

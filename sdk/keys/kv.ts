@@ -9,7 +9,7 @@ import { backoffMs } from "../internal/backoff.ts";
 import { sleep } from "../internal/clock.ts";
 import { checkCallOptions, checkOptions } from "../internal/options.ts";
 import type { CallOptions, RetryOptions } from "../options.ts";
-import { type Codec, encodeValue, stringCodec, type WithCodec } from "./codec.ts";
+import { type Codec, encodeForWrite, stringCodec, type WithCodec } from "./codec.ts";
 import { compare } from "./compare.ts";
 import { type Header, type KeyInfo, type KeyValue, toHeader, toKeyInfo, toKeyValue, toKeyValues } from "./key-value.ts";
 import { copyOfKeys, type Key, type KeyOrRange, type KeyRange, keyName } from "./keys.ts";
@@ -33,6 +33,7 @@ import {
 } from "./op.ts";
 import { pagesOf } from "./scan.ts";
 import { Txn } from "./txn.ts";
+import { untilValidated } from "./validation.ts";
 
 /** The consistency level of a read. */
 export interface ConsistencyOptions {
@@ -215,12 +216,12 @@ export class Kv {
     options: Partial<PutOptions & { readonly codec: Codec<Out, In> }> & CallOptions = {},
   ): Promise<PutResult<Out>> {
     const codec = options.codec ?? (stringCodec as Codec<unknown> as Codec<Out, In>);
-    const encoded = encodeValue(codec, value, keyName(key));
-    return this.#put(
-      putRequest(key, encoded, options, this.#context),
-      codec,
-      checkCallOptions(options, opOptionNames.put),
-    );
+    const { bytes, validation } = encodeForWrite(codec, value, keyName(key));
+    const request = putRequest(validation === undefined ? key : copyOfKeys(key), bytes, options, this.#context);
+    const call = checkCallOptions(options, opOptionNames.put);
+    if (validation === undefined) return this.#put(request, codec, call);
+    const { clock, deadlineMs } = this.#invoker;
+    return this.#put(request, codec, await untilValidated(validation, clock, call, deadlineMs));
   }
 
   /** Attaches an existing key to `leaseId`, or detaches it with `0n`, and keeps its value. */

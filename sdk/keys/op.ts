@@ -14,7 +14,7 @@ import { InvalidArgumentError, QuorateError } from "../errors.ts";
 import { brand } from "../internal/copies.ts";
 import { mapMaybe } from "../internal/maybe-promise.ts";
 import { checkOptions } from "../internal/options.ts";
-import { type Codec, encodeValue, stringCodec, type WithCodec } from "./codec.ts";
+import { type Codec, encodeForWrite, stringCodec, type WithCodec } from "./codec.ts";
 import { type Header, type KeyInfo, type KeyValue, toKeyInfo, toKeyValue, toKeyValues } from "./key-value.ts";
 import { copyOfKeys, type Key, type KeyOrRange, type KeyRange, keyName, toWireRange } from "./keys.ts";
 
@@ -114,16 +114,20 @@ export class Op<Result> {
   readonly toWire: (context: OpContext) => RequestOp;
   /** @internal */
   readonly fromWire: (response: ResponseOp, header: Header, context: OpContext) => Result | Promise<Result>;
+  /** @internal Rejects if an asynchronous schema refuses a value of the operation. */
+  readonly validation: Promise<unknown> | undefined;
 
   /** @internal */
   constructor(
     isReadOnly: boolean,
     toWire: (context: OpContext) => RequestOp,
     fromWire: (response: ResponseOp, header: Header, context: OpContext) => Result | Promise<Result>,
+    validation?: Promise<unknown>,
   ) {
     this.isReadOnly = isReadOnly;
     this.toWire = toWire;
     this.fromWire = fromWire;
+    this.validation = validation;
   }
 }
 
@@ -239,11 +243,12 @@ function putOp<Out, In>(
   const codec = options.codec ?? (stringCodec as Codec<unknown> as Codec<Out, In>);
   const own = copyOfKeys(key);
   // Encode now, so that an invalid value throws here and later mutations have no effect.
-  const encoded = encodeValue(codec, value, keyName(key));
+  const { bytes, validation } = encodeForWrite(codec, value, keyName(key));
   return new Op(
     false,
-    (context) => ({ request: { $case: "requestPut", value: putRequest(own, encoded, options, context) } }),
+    (context) => ({ request: { $case: "requestPut", value: putRequest(own, bytes, options, context) } }),
     (response, header, context) => toPutResult(unwrapResponse(response, "responsePut").prevKv, codec, header, context),
+    validation,
   );
 }
 
