@@ -85,7 +85,10 @@ export interface RecipeDiagnostics {
     /** Number of skipped slots; 1 for the other events. */
     readonly count: number;
   };
-  /** Published when a run of a schedule, or of a singleton's task, has ended and is recorded. */
+  /**
+   * Published when a run of a schedule, or of a singleton's task, has ended and is recorded. An `interrupted` run that is not
+   * repeated is published again by the next leader, as `failed`.
+   */
   "quorate:job-run": {
     readonly kind: "schedule" | "singleton";
     readonly name: string;
@@ -94,6 +97,13 @@ export interface RecipeDiagnostics {
     readonly durationMs: number | undefined;
     /** How many runs have failed since the last success, on any instance; at most 10. */
     readonly failures: number;
+  };
+  /** Published when a failed run follows another of the same job, and by an instance that starts while that is the last result. */
+  "quorate:job-failing": {
+    readonly kind: "schedule" | "singleton";
+    readonly name: string;
+    /** When the last failure was recorded, on any instance. */
+    readonly failedAt: Date;
   };
   /** Published by the leader of a schedule when it waits for a slot or starts a run, and when it stops leading. */
   "quorate:schedule": {
@@ -110,6 +120,7 @@ export type RequestDiagnostics = RecipeDiagnostics["quorate:request"];
 export type ConfigDiagnostics = RecipeDiagnostics["quorate:config"];
 export type JobDiagnostics = RecipeDiagnostics["quorate:job"];
 export type JobRunDiagnostics = RecipeDiagnostics["quorate:job-run"];
+export type JobFailingDiagnostics = RecipeDiagnostics["quorate:job-failing"];
 export type ScheduleDiagnostics = RecipeDiagnostics["quorate:schedule"];
 
 export const ownershipChannel = channel("quorate:ownership");
@@ -119,4 +130,5 @@ export const requestChannel = channel("quorate:request");
 export const configChannel = channel("quorate:config");
 export const jobChannel = channel("quorate:job");
 export const jobRunChannel = channel("quorate:job-run");
+export const jobFailingChannel = channel("quorate:job-failing");
 export const scheduleChannel = channel("quorate:schedule");

@@ -328,6 +328,7 @@ const systemTimeUsers: { readonly [prefix: string]: string } = {
   "recipes/config/config-validator.ts": "a configuration without a live source has no client",
   "recipes/config/last-good.ts": "dates a real file",
   "recipes/registry/resolver/endpoint-cache.ts": "dates a real file",
+  "recipes/telemetry/metrics.ts": "exports times that Prometheus compares with its own",
   "recipes/telemetry/tracing.ts": "timestamps spans for OpenTelemetry",
 };
 

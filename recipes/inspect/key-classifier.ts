@@ -57,7 +57,7 @@ const leasedForms: Forms = [
 
 const unleasedForms: Forms = [
   ["shards", shards],
-  ["job", /^(?<name>.+)\/\/job\/(?:history|control\/(?:pause|request))$/s],
+  ["job", /^(?<name>.+)\/\/job\/(?:history|control\/(?:pause|request|resumed))$/s],
   ["readyItem", /^(?<name>.+)\/\d{5}\/\d{16}(?:[-=][^/]+)?$/s],
   ["queue", queueState],
   // Go's producers write only a key per priority.

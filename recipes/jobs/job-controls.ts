@@ -1,4 +1,4 @@
-// Follows the pause and the request of a job while this instance leads it.
+// Follows the control keys of a job while this instance leads it.
 
 import type { Client, KeyValue, WatchBatch } from "../../sdk/index.ts";
 import { onAbort } from "../../sdk/internal/abort.ts";
@@ -7,7 +7,7 @@ import { RangeMirror } from "../../sdk/internal.ts";
 import { ListWatch } from "../internal/list-watch.ts";
 import { anySignal } from "../internal/waiting.ts";
 import { lenientText } from "../ownership/contenders.ts";
-import { controlPrefix, pauseKey, requestKey } from "./job-records.ts";
+import { controlPrefix, pauseKey, requestKey, resumedKey } from "./job-records.ts";
 
 export class JobControls implements Disposable {
   readonly #name: string;
@@ -28,7 +28,7 @@ export class JobControls implements Disposable {
     });
   }
 
-  get #isPaused(): boolean {
+  get isPaused(): boolean {
     return this.#keys.entries.has(pauseKey(this.#name));
   }
 
@@ -36,6 +36,11 @@ export class JobControls implements Disposable {
   get request(): KeyValue | undefined {
     const request = this.#keys.entries.get(requestKey(this.#name));
     return request !== undefined && request.modRevision > this.#handledRevision ? request : undefined;
+  }
+
+  /** The revision at which a pause ended whose slots are still to be skipped, or `0n`. */
+  get resumedRevision(): bigint {
+    return this.#keys.entries.get(resumedKey(this.#name))?.modRevision ?? 0n;
   }
 
   /** Aborts at the next change. */
@@ -55,7 +60,7 @@ export class JobControls implements Disposable {
     } catch (error) {
       if (!signal.aborted) throw error;
     }
-    while (this.#isPaused && !signal.aborted) {
+    while (this.isPaused && !signal.aborted) {
       using either = anySignal(signal, this.changed);
       await new Promise<void>((resolve) => onAbort(either.signal, resolve));
     }
@@ -65,7 +70,7 @@ export class JobControls implements Disposable {
   /** Calls `listener` whenever the job is found paused. */
   onPaused(listener: () => void): void {
     this.#onPaused = listener;
-    if (this.#isPaused) listener();
+    if (this.isPaused) listener();
   }
 
   [Symbol.dispose](): void {
@@ -77,6 +82,6 @@ export class JobControls implements Disposable {
     const changed = this.#changed;
     this.#changed = new AbortController();
     changed.abort();
-    if (this.#isPaused) this.#onPaused?.();
+    if (this.isPaused) this.#onPaused?.();
   }
 }

@@ -17,7 +17,8 @@ import { checkClient } from "../internal/check-client.ts";
 import { readFromCluster, retry, retryRead, type WaitDeadline, waitForCluster } from "../internal/waiting.ts";
 import { checkedName } from "../ownership/contenders.ts";
 import { type JobInfo, type JobInstance, readJob, type StoredJob } from "./job-info.ts";
-import { encodeOrder, type JobOrder, jobKeys, pauseKey, processName, requestKey } from "./job-records.ts";
+import { encodeOrder, type JobOrder, jobKeys, pauseKey, processName, requestKey, resumedKey } from "./job-records.ts";
+import type { PausePeriod } from "./slot-cursor.ts";
 
 type Write = Txn<readonly Op<unknown>[], readonly Op<unknown>[]>;
 
@@ -55,7 +56,7 @@ export class JobHandle {
 
   /**
    * Pauses the job until {@link JobHandle.resume}, also across deploys. A schedule finishes a run in progress, and starts no
-   * slot once this resolves. Its leader skips those slots, unless it has `missed: "all"`. A singleton's signal aborts.
+   * slot once this resolves. Those slots are skipped, unless it has `missed: "all"`. A singleton's signal aborts.
    *
    * @param options.by Who gives the order, in at most 200 characters. Default: the host name and process ID.
    * @param options.reason Why, in at most 200 characters. Everyone who may read the job's keys sees both texts.
@@ -71,14 +72,20 @@ export class JobHandle {
   }
 
   /**
-   * Ends a pause. Slots of the pause that no leader has skipped, because there was none or it was busy, count as missed.
+   * Ends a pause. Unless a schedule has `missed: "all"`, no slot up to now runs, even if no instance was running. "Now" is
+   * the earlier of this process's time and that of the leader when it learns of the call.
    *
    * @returns `false` if the job was not paused.
    * @throws Like {@link JobHandle.pause}.
    */
   async resume(options: CallOptions = {}): Promise<boolean> {
     const key = pauseKey(this.name);
-    return this.#steer("resume", options, () => this.#client.txn().if(compare(key).exists()).then(op.delete(key)));
+    return this.#steer("resume", options, ({ kind, pause }) => {
+      const write = this.#client.txn().if(compare(key).exists()).then(op.delete(key));
+      if (kind === "singleton") return write;
+      const period: PausePeriod = { pausedAt: pause?.at, resumedAt: new Date(this.#client.clock.wallMs()) };
+      return write.then(op.put(resumedKey(this.name), JSON.stringify(period)));
+    });
   }
 
   /**

@@ -11,13 +11,21 @@ import {
   decodeHistory,
   decodeKind,
   decodeOrder,
+  decodePeriod,
   type JobOrder,
   type JobResult,
   jobKeys,
   maxResults,
   type RunStart,
 } from "./job-records.ts";
-import { decodeCandidate, decodeRecord, nextSlotOf, type ScheduleRecord, splitPattern } from "./schedule-record.ts";
+import {
+  decodeCandidate,
+  decodeRecord,
+  nextSlotOf,
+  positionOf,
+  type ScheduleRecord,
+  splitPattern,
+} from "./schedule-record.ts";
 import { readSchedule } from "./schedule-store.ts";
 
 /** A process that runs a job, or stands by for it. */
@@ -38,6 +46,9 @@ export interface JobInfo {
   readonly instances: readonly (LockContender & {
     /** Whether its SDK obeys a pause and a request for a run. */
     readonly isControllable: boolean;
+    /** The cron pattern that it would run as the leader; `undefined` for a singleton. */
+    readonly pattern: string | undefined;
+    readonly timeZone: string | undefined;
   })[];
   /** The run of a schedule that is in progress. */
   readonly running: Pick<JobResult, "startedAt" | "by" | "requestedBy" | "reason"> | undefined;
@@ -68,7 +79,9 @@ export async function readJob(client: Client, name: string, signal: AbortSignal)
   const call = { signal, timeout: Number.POSITIVE_INFINITY };
   const { holders, waiters, revision } = await readLockState(client, name, call);
   const read = client.txn().then(...jobKeys(name).map((key) => op.get(key, { codec: lenientText })));
-  const [historyText, pauseText, requestText] = (await read.commit({ signal })).responses.map((kv) => kv?.value);
+  const [historyText, pauseText, requestText, resumedText] = (await read.commit({ signal })).responses.map(
+    (kv) => kv?.value,
+  );
   const candidates = [...holders, ...waiters].filter(({ kind }) => kind === "mutex");
   const kinds = [...candidates.map(({ value }) => jobOf(value)), decodeKind(historyText), decodeKind(pauseText)];
   const kind = kinds.find((each) => each !== undefined);
@@ -86,7 +99,7 @@ export async function readJob(client: Client, name: string, signal: AbortSignal)
     name,
     kind,
     ...splitPattern(record.pattern),
-    nextRunAt: pause === undefined ? nextSlotOf(record) : undefined,
+    nextRunAt: pause === undefined ? nextSlotOf(afterPause(record, resumedText, client.clock.wallMs())) : undefined,
     leader,
     instances,
     running: [history?.requested, slotRunOf(record)].find((run) => isRunOf(leader, run)),
@@ -105,6 +118,12 @@ export async function readJob(client: Client, name: string, signal: AbortSignal)
   };
 }
 
+/** Leaves out the slots of a pause that has ended without a leader. One that runs `all` of them is not known to do so yet. */
+function afterPause(record: ScheduleRecord, resumedText: string | undefined, nowMs: number): ScheduleRecord {
+  const resumedMs = decodePeriod(resumedText ?? "")?.resumedAt.getTime() ?? 0;
+  return { ...record, since: new Date(Math.max(positionOf(record).getTime(), Math.min(resumedMs, nowMs))) };
+}
+
 /** A leader whose SDK keeps no history leaves its last result only in the record. */
 function withLastSlot(results: readonly JobResult[], { run }: ScheduleRecord): readonly JobResult[] {
   if (run?.finishedAt === undefined || run.state === "running") return results;
@@ -117,6 +136,7 @@ function withLastSlot(results: readonly JobResult[], { run }: ScheduleRecord): r
 
 const toInstance = (candidate: Contender): JobInstance => ({
   ...toLockContender(candidate),
+  ...splitPattern(decodeCandidate(candidate.value)?.pattern),
   isControllable: Number(parseFields(candidate.value)["controls"]) >= controlsVersion,
 });
 

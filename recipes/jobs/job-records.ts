@@ -3,20 +3,28 @@
 //   <name>//job/history          the last results, and a requested run in progress; only the leader writes it
 //   <name>//job/control/pause    who paused the job, and its kind
 //   <name>//job/control/request  who asked for a run; the write that starts the run deletes it
+//   <name>//job/control/resumed  when the last pause of a schedule began and ended; the write that skips its slots deletes it
 
 import { hostname } from "node:os";
 import { fieldsOf, parseFields } from "../../sdk/internal/json-fields.ts";
-import { jobRunChannel } from "../diagnostics.ts";
+import { jobFailingChannel, jobRunChannel } from "../diagnostics.ts";
 import { jobPrefix } from "../ownership/contenders.ts";
 import { toDate } from "./schedule-record.ts";
+import type { PausePeriod } from "./slot-cursor.ts";
 
 export const historyKey = (name: string): string => `${jobPrefix(name)}history`;
 export const controlPrefix = (name: string): string => `${jobPrefix(name)}control/`;
 export const pauseKey = (name: string): string => `${controlPrefix(name)}pause`;
 export const requestKey = (name: string): string => `${controlPrefix(name)}request`;
+export const resumedKey = (name: string): string => `${controlPrefix(name)}resumed`;
 
 /** Other keys under the prefix are not the job's. */
-export const jobKeys = (name: string): readonly string[] => [historyKey(name), pauseKey(name), requestKey(name)];
+export const jobKeys = (name: string): readonly string[] => [
+  historyKey(name),
+  pauseKey(name),
+  requestKey(name),
+  resumedKey(name),
+];
 
 /** This process, as in {@link JobResult.by}. */
 export const processName = (): string => `${hostname()} ${process.pid}`;
@@ -31,6 +39,8 @@ export interface JobResult {
   readonly startedAt: Date;
   /** `undefined` if its instance crashed or lost leadership. */
   readonly durationMs: number | undefined;
+  /** When the next leader recorded the failure of a run that a crash or a shutdown had cut short. */
+  readonly reportedAt?: Date | undefined;
   /** Host name and process ID of the instance, separated by a space. */
   readonly by: string;
   /** Who asked for the run with {@link JobHandle.requestRun}; `undefined` for any other run. */
@@ -77,7 +87,7 @@ const singletonRecoveryMs = 10 * 60_000;
 
 const endMsOf = ({ startedAt, durationMs = 0 }: JobResult): number => startedAt.getTime() + durationMs;
 
-/** Counts the failures since the last success. A shutdown says nothing about the job, so interrupted runs do not count. */
+/** Counts the failures since the last success. An interrupted run counts only once it is known not to be repeated. */
 export function consecutiveFailures(kind: JobKind, results: readonly JobResult[], nowMs: number): number {
   let count = 0;
   let laterMs = nowMs;
@@ -90,11 +100,20 @@ export function consecutiveFailures(kind: JobKind, results: readonly JobResult[]
   return count;
 }
 
+/** Publishes when the job last failed twice in a row, unless it has succeeded since. */
+export function publishFailing(name: string, { kind, results }: JobHistory, nowMs: number): void {
+  const last = results.find(({ state }) => state === "failed");
+  if (last === undefined || consecutiveFailures(kind, results, nowMs) < 2) return;
+  jobFailingChannel.publish({ kind, name, failedAt: last.reportedAt ?? new Date(endMsOf(last)) });
+}
+
 /** Publishes the newest result of `history`. */
-export function publishResult(name: string, { kind, results }: JobHistory): void {
+export function publishResult(name: string, history: JobHistory): void {
+  const { kind, results } = history;
   const newest = results[0]!;
   const failures = consecutiveFailures(kind, results, endMsOf(newest));
   jobRunChannel.publish({ kind, name, state: newest.state, durationMs: newest.durationMs, failures });
+  publishFailing(name, history, endMsOf(newest));
 }
 
 /** Keeps a name or a code only if it has the form of an identifier, because a library may put any text there. */
@@ -118,11 +137,13 @@ function toStart(value: unknown): RunStart | undefined {
 function toResult(value: unknown): JobResult | undefined {
   const start = toStart(value);
   const { state, durationMs, error } = fieldsOf(value);
+  const reportedAt = toDate(fieldsOf(value)["reportedAt"]);
   if (start === undefined || (state !== "done" && state !== "failed" && state !== "interrupted")) return undefined;
   return {
     ...start,
     state,
     durationMs: typeof durationMs === "number" ? durationMs : undefined,
+    ...(reportedAt && { reportedAt }),
     error: error === undefined ? undefined : identifyError(error),
   };
 }
@@ -144,6 +165,13 @@ export function decodeHistory(text = ""): JobHistory | undefined {
 
 /** The kind identifies a paused singleton that has neither an instance nor a history. */
 export const encodeOrder = (order: JobOrder, kind: JobKind): string => JSON.stringify({ ...order, kind });
+
+/** Returns `undefined` for a value that is no {@link PausePeriod}. */
+export function decodePeriod(text: string): PausePeriod | undefined {
+  const fields = parseFields(text);
+  const resumedAt = toDate(fields["resumedAt"]);
+  return resumedAt && { pausedAt: toDate(fields["pausedAt"]), resumedAt };
+}
 
 /** Any value counts, so that `quorate put` can pause a job too. */
 export function decodeOrder(text: string): JobOrder {

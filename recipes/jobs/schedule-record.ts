@@ -8,7 +8,7 @@ export interface ScheduleRun {
   readonly scheduledAt: Date;
   /**
    * `failed` if the run threw or exceeded `runTimeout`. `interrupted` if its signal aborted at the end of the grace period.
-   * If the instance crashed or lost leadership during the run, the next leader records `failed` or repeats the run.
+   * After that, and if the instance crashed or lost leadership during the run, the next leader records `failed` or repeats it.
    */
   readonly state: "running" | "done" | "failed" | "interrupted";
   readonly startedAt: Date;
@@ -29,6 +29,8 @@ export interface ScheduleRecord {
   readonly crashes: number;
   /** Whether the last run that ended exceeded `runTimeout`. */
   readonly timedOut: true | undefined;
+  /** Whether the instance began to shut down during the run in progress. If the run never ends, that was no crash. */
+  readonly isClosing: true | undefined;
   /** When the leader resigned although it could have continued. Cleared by the next run. */
   readonly handedOverAt: Date | undefined;
 }
@@ -78,7 +80,7 @@ export function encodeRecord({ run, ...rest }: ScheduleRecord): string {
 
 /** Decodes a stored value. Unrelated data counts as an empty record, which the first leader overwrites. */
 export function decodeRecord(text: string | undefined): ScheduleRecord {
-  const { slot, outcome, startedAt, finishedAt, by, pattern, since, crashes, timedOut, handedOverAt } =
+  const { slot, outcome, startedAt, finishedAt, by, pattern, since, crashes, timedOut, isClosing, handedOverAt } =
     parseObject(text);
   const slotDate = toDate(slot);
   return {
@@ -93,6 +95,7 @@ export function decodeRecord(text: string | undefined): ScheduleRecord {
     since: toDate(since),
     crashes: typeof crashes === "number" ? crashes : 0,
     timedOut: timedOut === true ? true : undefined,
+    isClosing: isClosing === true ? true : undefined,
     handedOverAt: toDate(handedOverAt),
   };
 }

@@ -10,8 +10,8 @@ import { decodeRecord, encodeRecord, type ScheduleRecord } from "./schedule-reco
 export interface ScheduleChange {
   readonly record?: ScheduleRecord;
   readonly history?: JobHistory;
-  /** Without it, the write always succeeds. */
-  readonly condition?: Compare;
+  /** Without any, the write always succeeds. */
+  readonly conditions?: readonly Compare[];
   /** Committed with the write. */
   readonly ops?: readonly Op<unknown>[];
 }
@@ -58,12 +58,12 @@ export class ScheduleStore {
   }
 
   /**
-   * Stores a change, guarded by the leadership. Returns `false` if its condition does not hold.
+   * Stores a change, guarded by the leadership. Returns `false` if a condition does not hold.
    *
    * Every write puts the record and compares its revision. Otherwise an attempt that arrives late would restore an
    * earlier run, and the next leader would repeat the slots since then.
    */
-  async write({ record = this.record, history, condition, ops = [] }: ScheduleChange): Promise<boolean> {
+  async write({ record = this.record, history, conditions = [], ops = [] }: ScheduleChange): Promise<boolean> {
     const { name, signal } = this.#leadership;
     using deadline = new WaitDeadline(this.#client, name, { signal });
     const recordValue = encodeRecord(record);
@@ -78,7 +78,7 @@ export class ScheduleStore {
       .else(...readKeys(name));
     for (let isWritten = false; !isWritten;) {
       const expected = this.#revision;
-      const txn = write.if(compare(name).modRevision("==", expected), ...(condition === undefined ? [] : [condition]));
+      const txn = write.if(compare(name).modRevision("==", expected), ...conditions);
       const result = await retry(deadline, (signal) => this.#leadership.commit(txn, { signal }));
       if (result.succeeded) {
         this.#revision = result.revision;

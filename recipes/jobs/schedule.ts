@@ -39,10 +39,18 @@ import {
   processName,
   publishResult,
   type RunStart,
+  resumedKey,
   withResult,
 } from "./job-records.ts";
+import { PausedSlots } from "./paused-slots.ts";
 import { Placement, takeOrdinal } from "./placement.ts";
-import { type CandidateRecord, positionOf, type ScheduleRecord, type ScheduleRun } from "./schedule-record.ts";
+import {
+  type CandidateRecord,
+  nextSlotOf,
+  positionOf,
+  type ScheduleRecord,
+  type ScheduleRun,
+} from "./schedule-record.ts";
 import { readSchedule, ScheduleStore } from "./schedule-store.ts";
 import {
   isCausedByAbort,
@@ -52,10 +60,14 @@ import {
   type SingletonState,
 } from "./singleton.ts";
 import { parseCron, SlotCursor } from "./slot-cursor.ts";
+import { interruptionError, type LostRun, lostRequest, type Retry, unfinishedSlot } from "./unfinished-runs.ts";
 
 /** Options of {@link startSchedule}. */
 export interface ScheduleOptions extends SingletonOptions {
-  /** IANA time zone of the pattern, such as `Europe/Berlin`. Default: `UTC`, so that all instances agree. */
+  /**
+   * IANA time zone of the pattern, such as `Europe/Berlin`, or an offset. An abbreviation that the IANA database lacks, such as
+   * `BST`, is refused. Default: `UTC`, so that all instances agree.
+   */
   readonly timeZone?: string;
   /**
    * How to handle slots that passed while no instance was available or the previous run was still in progress.
@@ -64,13 +76,13 @@ export interface ScheduleOptions extends SingletonOptions {
    * - `none`: skip them and wait for the next slot.
    *
    * Slots from before the schedule was first deployed, or before its pattern or time zone changed, are never run.
-   * Skipped slots are reported as a `warning`. A leader skips the slots of a pause, except with `all`.
+   * Skipped slots are reported as a `warning`. The slots of a pause are skipped without one, except with `all`.
    */
   readonly missed?: "latest" | "all" | "none";
   /**
    * Whether to rerun a slot whose instance crashed, was partitioned or exceeded `gracePeriod` during the run. After three
-   * crashes the slot is recorded as failed. Default: `false`, because that run may have completed or may still be in
-   * progress. The next leader then records a crashed run as failed, and emits `failure` with the code `RUN_INTERRUPTED`.
+   * crashes, among which a shutdown does not count, the slot is recorded as failed. Default: `false`, because that run may have
+   * completed or may still be in progress. The next leader then records it as failed, and emits `failure` with the code `RUN_INTERRUPTED`.
    */
   readonly retryInterrupted?: boolean;
   /** How long a run in progress may continue after `close()` before its signal aborts. Default: `"10s"`; during the shutdown of a service, as long as its grace period allows. */
@@ -96,8 +108,9 @@ interface Term {
   readonly context: SingletonContext;
   readonly store: ScheduleStore;
   readonly controls: JobControls;
-  /** A slot that the previous leader did not finish, with the number of its crashes. */
-  retry: { readonly slot: Date; readonly crashes: number } | undefined;
+  readonly pauses: PausedSlots;
+  /** A slot that the previous leader did not finish. */
+  retry: Retry | undefined;
   mustResign: boolean;
 }
 
@@ -106,8 +119,6 @@ const defaultGracePeriodMs = 10_000;
 const sleepMs = 10_000;
 /** How far in the future the last recorded slot may be before clock skew is reported. */
 const maxClockDifferenceMs = 60_000;
-/** Crashes after which a slot is abandoned. A job that kills its process would otherwise kill every instance in turn. */
-const maxCrashes = 3;
 /** How long a handover may take without losing slots. It outlasts the session of a successor that has just crashed. */
 const maxHandoverMs = 60_000;
 
@@ -121,12 +132,13 @@ export class Schedule
     /** Emitted after a run on this instance has finished and was recorded. */
     run: [run: ScheduleRun];
     /**
-     * A run threw, timed out or was ended by a crash, or the scheduler failed (`scheduledAt` is then `undefined`). Later slots still run. Without a listener, this
+     * A run threw, timed out or was ended by a crash or a shutdown, or the scheduler failed (`scheduledAt` is then `undefined`). Later slots still run. Without a listener, this
      * becomes a warning.
      */
     failure: [error: unknown, scheduledAt: Date | undefined];
     /**
-     * Slots were skipped, or a run takes long or ignores its signal (`RUN_OVERDUE`).
+     * Slots were skipped, or a run takes long or ignores its signal (`RUN_OVERDUE`). Or the shutdown of this instance has
+     * cut a run short that will not be repeated (`RUN_INTERRUPTED`).
      */
     warning: [warning: QuorateError];
   }>
@@ -141,7 +153,6 @@ export class Schedule
   readonly #pattern: string;
   readonly #body: (context: ScheduleContext) => unknown;
   readonly #slots: SlotCursor;
-  readonly #keepsPausedSlots: boolean;
   readonly #runTimeoutMs: number;
   readonly #retriesInterrupted: boolean;
   readonly #gracePeriodMs: number | undefined;
@@ -149,6 +160,7 @@ export class Schedule
   /** Settles when the run in progress has been recorded. */
   #running: Promise<unknown> = Promise.resolve();
   #closing: Promise<boolean> | undefined;
+  readonly #closeCalled = new AbortController();
   /** Keeps reporting the last run that was abandoned. Earlier ones are dropped, so that their timers do not accumulate. */
   #abandoned: RunMonitor | undefined;
 
@@ -185,7 +197,6 @@ export class Schedule
     this.#pattern = `${pattern.trim().replace(/\s+/g, " ")} ${timeZone}`;
     this.#body = body;
     this.#slots = new SlotCursor(client.clock, name, this.#cron, missed, this.#warn);
-    this.#keepsPausedSlots = missed === "all";
     this.#runTimeoutMs = toRunTimeoutMs(runTimeout);
     this.#retriesInterrupted = retryInterrupted;
     this.#gracePeriodMs = gracePeriod === undefined ? undefined : toMs(gracePeriod, "gracePeriod");
@@ -198,6 +209,7 @@ export class Schedule
           // The shutdown interrupts the run when its own time is up.
           stop: () => (this.#closing ??= this.#close(this.#gracePeriodMs ?? Number.POSITIVE_INFINITY)),
         },
+        local: { pattern: this.#pattern, isClosing: () => this.#closeCalled.signal.aborted },
         details: { schedule: { pattern: this.#pattern, ordinal, runTimeoutMs } satisfies CandidateRecord },
       });
     } catch (error) {
@@ -207,6 +219,7 @@ export class Schedule
     this.#singleton.on("state", (state, previous) => safeEmit(() => this.emit("state", state, previous)));
     this.#singleton.on("close", (error) => {
       release();
+      this.#slots.flush();
       safeEmit(() => this.emit("close", error));
     });
     this.#singleton.on("failure", (error) => this.#reportFailure(error, undefined));
@@ -255,6 +268,7 @@ export class Schedule
 
   /** Resolves with whether the run in progress finished within `gracePeriodMs`. */
   async #close(gracePeriodMs: number): Promise<boolean> {
+    this.#closeCalled.abort();
     // The singleton keeps the process alive meanwhile.
     const finished = await waitAtMost(this.#client.clock, this.#running, gracePeriodMs, undefined);
     await this.#singleton.close();
@@ -268,16 +282,21 @@ export class Schedule
     using placement = new Placement(this.#client, leadership, this.#pattern, this.#warn);
     using controls = new JobControls(this.#client, this.name, this.#warn);
     using _published = { [Symbol.dispose]: () => this.#publishNext(undefined) };
-    const term: Term = { context, store, controls, retry: await this.#recover(store), mustResign: false };
+    const pauses = new PausedSlots(this.#client, leadership, store, this.#slots, controls);
+    const term: Term = { context, store, controls, pauses, retry: await this.#recover(store), mustResign: false };
+    await pauses.apply();
     while (!signal.aborted) {
       if (this.#closing !== undefined) return await new Promise<void>((resolve) => onAbort(signal, resolve));
       this.#publishNext(this.nextRunAt);
+      // A change during the requests below must end the wait too.
+      const { changed } = controls;
+      if (pauses.isOutdated) await pauses.apply();
       const slot = term.retry?.slot ?? this.#slots.next();
       const { position } = this.#slots;
       // Otherwise the next leader would report these skipped slots again, or run them.
       if (position > positionOf(store.record)) await store.write({ record: { ...store.record, since: position } });
       if (!term.mustResign && controls.request === undefined)
-        await this.#waitUntil(slot, signal, placement.misplaced, controls.changed);
+        await this.#waitUntil(slot, signal, placement.misplaced, changed);
       if (signal.aborted) return;
       if (term.mustResign || placement.misplaced.aborted) {
         await store.write({ record: { ...store.record, handedOverAt: this.#now() } });
@@ -303,6 +322,8 @@ export class Schedule
     const { handedOverAt } = record;
     this.#slots.reset(positionOf(record), handedOverAt && new Date(handedOverAt.getTime() + maxHandoverMs));
     if (record.run !== undefined) this.#checkClockSkew(record.run);
+    const dropped = stored.record.pattern === this.#pattern ? undefined : nextSlotOf(stored.record);
+    if (dropped !== undefined && dropped <= record.since) this.#slots.onPatternReplaced(dropped);
     return store;
   }
 
@@ -335,45 +356,20 @@ export class Schedule
     return pattern === this.#pattern && since !== undefined && since < now ? since : now;
   }
 
-  /** Records the failure of a run that the previous leader did not finish, or returns its slot if that is to be repeated. */
-  async #recover(store: ScheduleStore): Promise<Term["retry"]> {
-    const lost = (by: string): string =>
-      `its instance (${by}) crashed or lost leadership. Check whether its work was done`;
-    const { requested } = store.history;
-    if (requested !== undefined)
-      await this.#recordCrash(store, store.record, requested, requested.startedAt, lost(requested.by));
-    const { run } = store.record;
-    const mayRetry = this.#retriesInterrupted;
-    if (run?.state !== "running" && !(run?.state === "interrupted" && mayRetry)) return undefined;
-    const crashes = store.record.crashes + (run.state === "running" ? 1 : 0);
-    if (mayRetry && crashes < maxCrashes) return { slot: run.scheduledAt, crashes };
-    const failed: ScheduleRun = { ...run, state: "failed", finishedAt: this.#now() };
-    const cause = mayRetry
-      ? `its instance crashed or lost leadership ${crashes} times. The slot is skipped`
-      : `${lost(run.by)}, and set retryInterrupted if such a run can be repeated safely`;
-    const record = { ...store.record, crashes, timedOut: undefined, run: failed };
-    await this.#recordCrash(
-      store,
-      record,
-      { startedAt: run.startedAt, by: run.by, requestedBy: undefined },
-      run.scheduledAt,
-      cause,
-    );
+  /** Reports the runs that the previous leader did not finish, and returns the slot that is to be repeated instead. */
+  async #recover(store: ScheduleStore): Promise<Retry | undefined> {
+    const request = lostRequest(store, this.#now());
+    if (request !== undefined) await this.#reportLost(store, request);
+    const last = unfinishedSlot(store, this.#retriesInterrupted, this.#now());
+    if (last === undefined || "slot" in last) return last;
+    await this.#reportLost(store, last);
     return undefined;
   }
 
-  async #recordCrash(
-    store: ScheduleStore,
-    record: ScheduleRecord,
-    start: RunStart,
-    slot: Date,
-    cause: string,
-  ): Promise<void> {
-    const error = new QuorateError("RUN_INTERRUPTED", `failed to finish the run: ${cause}`, { outcome: "unknown" });
-    const result = { ...start, state: "failed", durationMs: undefined, error: identifyError(error) } as const;
-    await store.write({ record, history: withResult(store.history, result) });
-    publishResult(this.name, store.history);
-    this.#reportFailure(error, slot);
+  async #reportLost(store: ScheduleStore, { record, history, error, scheduledAt }: LostRun): Promise<void> {
+    await store.write({ record, history });
+    publishResult(this.name, history);
+    this.#reportFailure(error, scheduledAt);
   }
 
   /** Lets `close` wait for a run. */
@@ -384,12 +380,17 @@ export class Schedule
 
   async #runUnlessPaused(slot: Date, term: Term): Promise<void> {
     const { changed } = term.controls;
-    if (await this.#track(this.#runSlot(slot, term))) return;
-    if (!this.#keepsPausedSlots && term.retry === undefined) return this.#slots.onStarted(slot);
+    let isPaused = false;
+    while (!isPaused) {
+      if (await this.#track(this.#runSlot(slot, term))) return;
+      isPaused = await term.pauses.apply();
+      if (term.retry === undefined && this.#slots.position >= slot) return;
+      if (this.#closing !== undefined) return;
+    }
     await this.#waitUntil(new Date(this.#client.clock.wallMs() + sleepMs), term.context.signal, changed);
   }
 
-  /** Returns `false` if the schedule is paused. The store decides that, because the watch may lag. */
+  /** Returns `false` if there is a pause, or the end of one, to apply first. The store decides that, because the watch may lag. */
   async #runSlot(slot: Date, term: Term): Promise<boolean> {
     const { store } = term;
     const start = this.#startNow(undefined);
@@ -400,8 +401,10 @@ export class Schedule
       finishedAt: undefined,
       by: start.by,
     };
-    const record = { ...store.record, crashes: term.retry?.crashes ?? 0, handedOverAt: undefined, run };
-    if (!(await store.write({ record, condition: compare(pauseKey(this.name)).missing() }))) return false;
+    const crashes = term.retry?.crashes ?? 0;
+    const record = { ...store.record, crashes, isClosing: undefined, handedOverAt: undefined, run };
+    const conditions = [compare(pauseKey(this.name)).missing(), compare(resumedKey(this.name)).missing()];
+    if (!(await store.write({ record, conditions }))) return false;
     term.retry = undefined;
     this.#slots.onStarted(slot);
     await this.#execute(slot, start, term);
@@ -418,7 +421,7 @@ export class Schedule
     const start = { ...this.#startNow(by), reason };
     const isStarted = await store.write({
       history: { ...store.history, requested: start },
-      condition: compare(request.key).modRevision("==", request.modRevision),
+      conditions: [compare(request.key).modRevision("==", request.modRevision)],
       ops: [op.delete(request.key)],
     });
     controls.onHandled(request);
@@ -437,7 +440,10 @@ export class Schedule
     const { clock } = this.#client;
     this.#publishNext(this.nextRunAt);
     const startMs = clock.nowMs();
-    const { failure, timeout } = await this.#callBody(slot, context);
+    const isSlot = start.requestedBy === undefined;
+    const untilNoted = isSlot ? this.#noteShutdown(term) : undefined;
+    const { failure, timeout } = await this.#callBody(slot, term);
+    await untilNoted?.();
     // A job may react to its signal by returning, so a normal return does not show that it has finished.
     let state: JobResult["state"] = failure === undefined ? "done" : "failed";
     if (context.signal.aborted) state = "interrupted";
@@ -451,21 +457,44 @@ export class Schedule
       finishedAt: this.#now(),
       by: start.by,
     };
-    const run = start.requestedBy === undefined ? end : store.record.run;
-    const record = { ...store.record, run, timedOut: timeout !== undefined || undefined };
+    const slotFields = isSlot ? { run: end, isClosing: undefined } : {};
+    const record = { ...store.record, ...slotFields, timedOut: timeout !== undefined || undefined };
     await store.write({ record, history: withResult(store.history, result) });
     // A run that timed out may have left work behind. Only a new leadership, with a new token, fences that work.
     term.mustResign = timeout !== undefined;
     publishResult(this.name, store.history);
     safeEmit(() => this.emit("run", end));
     if (failure !== undefined) this.#reportFailure(failure.error, slot);
+    if (state !== "interrupted" || (isSlot && this.#retriesInterrupted)) return;
+    // The next leader reports the failure, but there may be none for a long time.
+    const warning = interruptionError(`job ${this.name} was shut down during its run for ${slot.toISOString()}`);
+    this.#warn(warning.message, warning);
+  }
+
+  /**
+   * Records that a shutdown has begun during a run, because the process may be killed before the run returns. The returned
+   * function ends that, and waits for the write.
+   */
+  #noteShutdown({ context, store }: Term): () => Promise<unknown> {
+    const closing = anySignal(this.#closeCalled.signal, context.signal);
+    let noted: Promise<unknown> = Promise.resolve();
+    const stopListening = onAbort(closing.signal, () => {
+      // If this write fails, so does that of the result, which reports it.
+      if (context.leadership.lost === undefined)
+        noted = Promise.allSettled([store.write({ record: { ...store.record, isClosing: true } })]);
+    });
+    return () => {
+      stopListening();
+      closing[Symbol.dispose]();
+      return noted;
+    };
   }
 
   /**
    * Calls the job and waits until it has settled or is abandoned. `failure` is what it threw, unless that was caused by
    * its signal. A timeout is reported at once, because the job may never settle.
    */
-  async #callBody(slot: Date, { signal, leadership }: SingletonContext) {
+  async #callBody(slot: Date, { context: { signal, leadership }, controls }: Term) {
     const { clock } = this.#client;
     // Reading the leader's signal checks the session deadline, and aborts this one through the listener below.
     const own = createDeadlineSignal(() => void signal.aborted);
@@ -486,8 +515,9 @@ export class Schedule
       // A closing instance keeps its leadership for the run, so a time limit must stay in force.
       if (leadership.lost !== undefined || !Number.isFinite(this.#runTimeoutMs)) monitor.onAborted();
     });
-    // Slots are reported as they are skipped, not only when the run ends.
-    const skipping = repeat(clock, sleepMs, () => signal.aborted || this.#slots.next());
+    // Slots are reported as they are skipped, not only when the run ends. Those of a pause are not reported at all.
+    const hasPause = (): boolean => controls.isPaused || controls.resumedRevision > 0n;
+    const skipping = repeat(clock, sleepMs, () => signal.aborted || hasPause() || this.#slots.next());
     let failure: { readonly error: unknown } | undefined;
     const call = async (): Promise<"settled"> => {
       try {
@@ -527,7 +557,8 @@ export class Schedule
  * If an instance crashes during a run, another instance continues with the following slots. The schedules of a client are
  * spread evenly over the instances, and move only between runs.
  *
- * @throws {InvalidArgumentError} The pattern or time zone is invalid, or the pattern matches no future time.
+ * @throws {InvalidArgumentError} The pattern or time zone is invalid, or the pattern matches no future time. Or this client
+ *   already runs the name with another pattern or as a singleton, and that job is not closing.
  *
  * @example
  * await using nightly = startSchedule(client, "jobs/report", "0 3 * * *", async ({ scheduledAt, signal }) => {

@@ -11,6 +11,7 @@ import { checkCallOptions, checkOptions, checkType } from "../../sdk/internal/op
 import { safeEmit } from "../../sdk/internal/safe-emit.ts";
 import { type Warn, warnFor } from "../../sdk/internal/warn.ts";
 import { createDeadlineSignal, type DeadlineSignal, toMs } from "../../sdk/internal.ts";
+import { jobFailingChannel } from "../diagnostics.ts";
 import { Election, type Leadership } from "../election/election.ts";
 import { OwnershipLostError, reasonOf } from "../errors.ts";
 import { emitFailure } from "../internal/callbacks.ts";
@@ -29,9 +30,11 @@ import {
   identifyError,
   type JobResult,
   processName,
+  publishFailing,
   publishResult,
   withResult,
 } from "./job-records.ts";
+import { addLocalJob, type LocalJob } from "./local-jobs.ts";
 
 /**
  * State of a {@link Singleton} on this instance.
@@ -70,6 +73,7 @@ export interface Scheduler {
   readonly job: Job;
   /** Further fields of the candidate's value. */
   readonly details: object;
+  readonly local: LocalJob;
 }
 
 export const maxRestartDelayMs = 60_000;
@@ -127,9 +131,17 @@ export class Singleton
     this.#restartDelayMs = toMs(options.restartDelay === undefined ? "1s" : options.restartDelay, "restartDelay");
     this.#scheduler = scheduler;
     const job = scheduler?.job ?? { label: `job ${name}`, stop: () => this.close().then(() => true) };
+    const removeLocal = addLocalJob(client, name, {
+      pattern: scheduler?.local.pattern,
+      isClosing: () => this.#closing.signal.aborted || scheduler?.local.isClosing() === true,
+    });
     // Keep the process alive both on standby and while running.
     client.work.jobs.add(job);
-    this.#running = keepAliveDuring(this.#run().finally(() => client.work.jobs.delete(job)));
+    const running = this.#run().finally(() => {
+      client.work.jobs.delete(job);
+      removeLocal();
+    });
+    this.#running = keepAliveDuring(running);
   }
 
   /** The current state. */
@@ -158,6 +170,7 @@ export class Singleton
     const { signal } = this.#closing;
     let lostSession: unknown;
     const details = { ...(this.#scheduler?.details ?? { singleton: true }), controls: controlsVersion };
+    if (jobFailingChannel.hasSubscribers) void this.#publishStoredFailures();
     for (let failures = 0; !signal.aborted;) {
       try {
         this.#report("waiting");
@@ -185,6 +198,19 @@ export class Singleton
     }
     this.#report("closed");
     safeEmit(() => this.emit("close", lostSession));
+  }
+
+  /** A run that kills its process may do so before any scrape, so the next process publishes that while it stands by. */
+  async #publishStoredFailures(): Promise<void> {
+    const { signal } = this.#closing;
+    try {
+      const stored = await this.#client.kv.get(historyKey(this.name), { codec: lenientText, signal });
+      const history = decodeHistory(stored?.value);
+      if (history !== undefined) publishFailing(this.name, history, this.#client.clock.wallMs());
+    } catch (error) {
+      if (!signal.aborted && !this.#client.isClosing)
+        this.#warn(`failed to read the results of job ${this.name} for its metrics: ${reasonOf(error)}`, error);
+    }
   }
 
   /** Sleeps in short steps, so that the backoff ends soon after the client is closed. */
@@ -314,6 +340,8 @@ export function isCausedByAbort(signal: AbortSignal, error: unknown): boolean {
  * On a partitioned or paused instance, `signal` aborts before another instance can start, provided that its clock keeps
  * running. Use `leadership` for writes that must not overlap. If `options.session` is a {@link Session}, the singleton
  * closes when that session is lost; otherwise it opens a new one.
+ *
+ * @throws {InvalidArgumentError} This client already runs a schedule of this name, which is not closing.
  *
  * @example
  * import { setTimeout } from "node:timers/promises";

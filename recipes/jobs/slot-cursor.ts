@@ -7,8 +7,16 @@ import { checkType } from "../../sdk/internal/options.ts";
 import type { Warn } from "../../sdk/internal/warn.ts";
 import { reasonOf } from "../errors.ts";
 import { publishJobEvent, slowRunMs } from "../internal/run-monitor.ts";
+import { checkTimeZone } from "./time-zone.ts";
 
 export type MissedPolicy = "latest" | "all" | "none";
+
+/** A pause of a schedule, by the clocks of those who gave the orders. */
+export interface PausePeriod {
+  /** `undefined` if the pause was written by hand. */
+  readonly pausedAt: Date | undefined;
+  readonly resumedAt: Date;
+}
 
 /** Evaluating a pattern is slow, and an outage can span millions of slots. */
 const maxCountedSlots = 100;
@@ -16,8 +24,8 @@ const maxCountedSlots = 100;
 const minWarningIntervalMs = 60_000;
 
 /**
- * When the clocks change, a pattern that lists its times runs each of them once, as in Vixie cron. Croner's default would
- * treat a list or a range as an interval, which loses a run in the missing hour and repeats one in the repeated hour.
+ * When the clocks change, a pattern that lists its times repeats none, and those in the missing hour are merged. Croner's
+ * default would treat a list or a range as an interval, which loses a run in the missing hour and repeats one in the other.
  */
 export const createCron = (pattern: string, timezone: string): Cron =>
   new Cron(pattern.replace(/\b(\d\d?)-(\d\d?)\/([1-9]\d?)\b/g, toList), { timezone, fixedTimeRule: "no-wildcard" });
@@ -44,8 +52,7 @@ export function parseCron(pattern: string, timeZone: string, now: Date): Cron {
   checkType(pattern, "string", "cron pattern");
   checkType(timeZone, "string", "timeZone");
   try {
-    // Croner would use the local time zone, on which instances may disagree.
-    if (timeZone === "") throw new Error("the time zone is empty");
+    checkTimeZone(timeZone);
     checkDialect(pattern);
     const cron = createCron(pattern, timeZone);
     if (cron.nextRun(now) === null) throw new Error("it matches no future time");
@@ -91,26 +98,56 @@ export class SlotCursor {
     if (slot > this.#position) this.#position = slot;
   }
 
+  /**
+   * Skips the slots up to the end of a pause, or up to now if that is earlier, unless the policy is `all`. Those that were
+   * due before the pause began were missed, and are reported. A beginning in the future is of a wrong clock, and says nothing.
+   */
+  skipPause({ pausedAt, resumedAt }: PausePeriod): void {
+    if (this.#missed === "all") return;
+    const end = new Date(Math.min(resumedAt.getTime(), this.#clock.wallMs()));
+    if (pausedAt !== undefined && pausedAt <= end) this.#skipWhile((slot) => slot < pausedAt, pausedAt);
+    const slot = this.#slotAfter(this.#position);
+    if (slot !== undefined && slot <= end) this.#position = end;
+  }
+
+  /** Reports the slots from `first` on that were due under an earlier pattern, and that nothing runs any more. */
+  onPatternReplaced(first: Date): void {
+    this.#unreported ??= { first, count: 1, isExact: false };
+    publishJobEvent({ kind: "schedule", name: this.#name, event: "skipped", count: 1 });
+  }
+
+  /** Gives the warning that the minimum interval has held back, because there will be no later one. */
+  flush(): void {
+    this.#warnedMs = Number.NEGATIVE_INFINITY;
+    this.#warnIfBehind(undefined, new Date(this.#clock.wallMs()));
+  }
+
   /** Skips the slots that the policy no longer runs. Returns the next one, which may be due or in the future. */
   next(): Date | undefined {
     const now = new Date(this.#clock.wallMs());
+    const slot = this.#skipWhile((each) => this.#isSkipped(each, now), now);
+    if (slot === undefined || slot > now) this.#catchUpUntil = undefined;
+    this.#warnIfBehind(slot, now);
+    return slot;
+  }
+
+  /** Skips and counts slots, all of which are before `limit`. Returns the first that remains. */
+  #skipWhile(isSkipped: (slot: Date) => boolean, limit: Date): Date | undefined {
     let slot = this.#slotAfter(this.#position);
     let count = 0;
-    while (slot !== undefined && this.#isSkipped(slot, now)) {
+    while (slot !== undefined && isSkipped(slot)) {
       this.#unreported ??= { first: slot, count: 0, isExact: true };
       this.#unreported.count += 1;
       this.#position = slot;
       count += 1;
       if (count === maxCountedSlots) {
         this.#unreported.isExact = false;
-        const recent = this.#cron.previousRuns(2, now).at(-1);
+        const recent = this.#cron.previousRuns(2, limit).at(-1);
         if (recent !== undefined && recent > slot) this.#position = recent;
       }
       slot = this.#slotAfter(this.#position);
     }
-    if (slot === undefined || slot > now) this.#catchUpUntil = undefined;
     if (count > 0) publishJobEvent({ kind: "schedule", name: this.#name, event: "skipped", count });
-    this.#warnIfBehind(slot, now);
     return slot;
   }
 

@@ -5,6 +5,7 @@ import type { CallDiagnostics, ConnectionDiagnostics, LeaseDiagnostics, WatchDia
 import type {
   ConfigDiagnostics,
   JobDiagnostics,
+  JobFailingDiagnostics,
   JobRunDiagnostics,
   OwnershipDiagnostics,
   RegistrationDiagnostics,
@@ -25,6 +26,7 @@ export interface Listeners {
   readonly config?: (message: ConfigDiagnostics) => void;
   readonly job?: (message: JobDiagnostics) => void;
   readonly "job-run"?: (message: JobRunDiagnostics) => void;
+  readonly "job-failing"?: (message: JobFailingDiagnostics) => void;
   readonly schedule?: (message: ScheduleDiagnostics) => void;
 }
 

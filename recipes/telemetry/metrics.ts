@@ -2,6 +2,7 @@
 // must be registered with the same copy that serves the program's `/metrics` endpoint.
 
 import type { SessionLostReason } from "../../sdk/index.ts";
+import { systemClock } from "../../sdk/internal/clock.ts";
 import { checkOptions } from "../../sdk/internal/options.ts";
 import { warn } from "../../sdk/internal/warn.ts";
 import { reasonOf } from "../errors.ts";
@@ -132,6 +133,17 @@ function createInstruments(prometheus: PrometheusModule, options: NonNullable<Pa
     return (labels: Labels, time: Date | undefined): void =>
       time === undefined ? metric.remove(labels) : metric.set(labels, time.getTime() / 1000);
   };
+  /** Creates a gauge of Unix times that never decreases, because several jobs share a series. */
+  const latestTime = (name: string, help: string, ...labelNames: readonly string[]) => {
+    const set = timestamp(name, help, ...labelNames);
+    const times = new Map<string, Date>();
+    return (labels: Labels, time: Date): void => {
+      const series = JSON.stringify(labels);
+      if (time < (times.get(series) ?? time)) return;
+      times.set(series, time);
+      set(labels, time);
+    };
+  };
   const grouped = groupOf === undefined ? [] : ["name"];
   let hasWarned = false;
   const onError = (error: unknown): void => {
@@ -144,7 +156,7 @@ function createInstruments(prometheus: PrometheusModule, options: NonNullable<Pa
   const removeAll = (): void => {
     for (const name of names) registry.removeSingleMetric(name);
   };
-  return { counter, histogram, level, timestamp, grouped, groupLabel, removeAll };
+  return { counter, histogram, level, timestamp, latestTime, grouped, groupLabel, removeAll };
 }
 
 function clientListeners({ counter, histogram, level }: Instruments): Listeners {
@@ -298,7 +310,7 @@ function recipeListeners({ counter, histogram, level, grouped, groupLabel }: Ins
   };
 }
 
-function jobListeners({ counter, timestamp, grouped, groupLabel }: Instruments): Listeners {
+function jobListeners({ counter, timestamp, latestTime, grouped, groupLabel }: Instruments): Listeners {
   const onJob = counter(
     "job_events_total",
     "Total number of slow, timed-out and stuck runs of jobs and queue handlers, of skipped slots, and of checks that found an old queue item",
@@ -325,8 +337,27 @@ function jobListeners({ counter, timestamp, grouped, groupLabel }: Instruments):
     "Time of the next slot of each schedule that this process leads",
     "schedule",
   );
+  // A counter cannot show an event that every new process has once, or tell a missed scrape from a new process.
+  const onJobAt = latestTime(
+    "job_last_event_timestamp_seconds",
+    "Time of the last event that job_events_total has counted",
+    "kind",
+    "event",
+    ...grouped,
+  );
+  const onFailingAt = latestTime(
+    "job_last_repeated_failure_timestamp_seconds",
+    "Time of the last failed run that followed a failed run of the same job",
+    "kind",
+    ...grouped,
+  );
   return {
-    job: ({ kind, event, name, count }) => onJob({ kind, event, ...groupLabel(name) }, count),
+    job: ({ kind, event, name, count }) => {
+      const labels = { kind, event, ...groupLabel(name) };
+      onJob(labels, count);
+      onJobAt(labels, new Date(systemClock.wallMs()));
+    },
+    "job-failing": ({ kind, name, failedAt }) => onFailingAt({ kind, ...groupLabel(name) }, failedAt),
     "job-run": ({ kind, name, state, failures }) => {
       const labels = { kind, ...groupLabel(name) };
       onRun({ ...labels, result: state });

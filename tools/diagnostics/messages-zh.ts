@@ -235,6 +235,9 @@ export const messagesZh = {
     "没有实例在运行定时任务 {name}，其下一次运行应在 {lateSeconds}前开始。请启动一个实例；如果该任务已停用，请用 'quorate job delete' 删除它。",
   "job.failed": "任务 {name} 的上一次运行在 {who} 上失败，错误为 {error}。",
   "job.failing": "任务 {name} 最近 {count} 次运行均失败，最后一次在 {who} 上，错误为 {error}。错误消息见该进程的日志。",
+  "job.interrupted": "任务 {name} 的上一次运行因 {who} 关闭而中断。请检查其工作是否已完成。",
+  "schedule.patternsDiffer":
+    "任务 {name} 的各实例使用不同的时间表达式，只有 leader 的表达式会运行：{patterns}。如果当前没有在部署，请为每个任务使用不同的名称。",
   "job.paused": "任务 {name} 已被 {who} 暂停。",
   "job.pauseIgnored": "任务 {name} 已暂停，但 {who} 的 SDK 会忽略暂停。请升级或停止该进程。",
   "schedule.timedOut": "定时任务 {name} 上一次结束的运行超过了 runTimeout。",

@@ -265,6 +265,10 @@ export const texts = {
   "job.failed": "The last run of job {name} failed on {who} with {error}.",
   "job.failing":
     "The last {count} runs of job {name} have failed, the latest on {who} with {error}. The log of that process has the message.",
+  "job.interrupted":
+    "The last run of job {name} was cut short by a shutdown of {who}. Check whether its work was done.",
+  "schedule.patternsDiffer":
+    "The instances of job {name} disagree on its pattern, and only that of the leader runs: {patterns}. Unless a deploy is in progress, give each job its own name.",
   "job.paused": "Job {name} was paused by {who}.",
   "job.pauseIgnored": "Job {name} is paused, but the SDK of {who} ignores that. Upgrade or stop that process.",
   "schedule.timedOut": "The last finished run of schedule {name} exceeded its runTimeout.",

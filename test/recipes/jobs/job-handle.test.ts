@@ -328,18 +328,51 @@ simulate("a paused singleton can be seen, resumed and deleted while it has no in
   }
 });
 
-simulate("a slot of a pause counts as missed if no instance was there to skip it", async (world) => {
-  const client = await world.connect();
+for (const [clock, offsetMs, expected] of [
+  ["is right", 0, [0, 40]],
+  ["is a day ahead", 86_400_000, [0, 40]],
+  ["is 5 s behind", -5000, [0, 30, 40]],
+] as const) {
+  simulate(`a pause without an instance is skipped up to its end, by a clock that ${clock}`, async (world) => {
+    const [client, operator] = [await world.connect(), await world.start()];
+    operator.process.wallOffsetMs += offsetMs;
+    const slots: number[] = [];
+    const deploy = () =>
+      startSchedule(client, "report", "*/10 * * * * *", ({ scheduledAt }) => slots.push(scheduledAt.getTime()));
+    const first = deploy();
+    await waitFor("a run", () => slots.length === 1);
+    await new JobHandle(operator.client, "report").pause();
+    await first.close();
+    await sleep(32_000);
+    await new JobHandle(operator.client, "report").resume();
+    assert.equal(
+      (await new JobHandle(client, "report").inspect())?.nextRunAt?.getTime(),
+      slots[0]! + expected[1] * 1000,
+    );
+    await using _second = deploy();
+    await sleep(12_000);
+    assert.deepEqual(
+      slots.map((slot) => (slot - slots[0]!) / 1000),
+      expected,
+    );
+    assert.deepEqual([world.warnings, await client.kv.count({ prefix: "report//job/control/" })], [[], 0]);
+  });
+}
+
+simulate("a slot of a pause does not start, even if the leader has seen neither of its ends", async (world) => {
+  const [worker, operator] = [await world.start(), await world.connect()];
   let runs = 0;
-  const deploy = () => startSchedule(client, "report", "*/10 * * * * *", () => runs++).on("warning", () => undefined);
-  const first = deploy();
-  await waitFor("a run", () => runs === 1);
-  await new JobHandle(client, "report").pause();
-  await first.close();
-  await sleep(32_000);
-  await new JobHandle(client, "report").resume();
-  await using _second = deploy();
-  await sleep(3000);
+  await using _job = startSchedule(worker.client, "report", "*/10 * * * * *", () => runs++);
+  await waitFor("a result", async () => (await new JobHandle(operator, "report").inspect())?.results.length === 1);
+  const start = worker.faults.holdRequest("KV/Txn");
+  await start.reached;
+  await new JobHandle(operator, "report").pause();
+  await sleep(100);
+  await new JobHandle(operator, "report").resume();
+  await start.release();
+  await sleep(5000);
+  assert.equal(runs, 1);
+  await sleep(6000);
   assert.equal(runs, 2);
 });
 

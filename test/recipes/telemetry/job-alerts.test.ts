@@ -7,17 +7,27 @@ import { repositoryRoot } from "../../support/paths.ts";
 import { mustRun } from "../../support/process.ts";
 import { tempDir } from "../../support/temp-dir.ts";
 
-const failures = "quorate_job_repeated_failures_total";
+const failedAt = "quorate_job_last_repeated_failure_timestamp_seconds";
+const eventAt = "quorate_job_last_event_timestamp_seconds";
 const nextRun = "quorate_schedule_next_run_timestamp_seconds";
 
 /** The alert, whether it fires after 120 minutes, the metric, and one sample per minute for each instance. */
 const cases = [
-  ["JobKeepsFailing", true, failures, ["0x100 1x19"]],
-  // The process started after the job had begun to fail, so the counter was never seen at 0.
-  ["JobKeepsFailing", true, failures, ["_x100 1x20"]],
-  ["JobKeepsFailing", false, failures, ["0x120"]],
-  ["JobKeepsFailing", false, failures, ["_x100 0x20"]],
-  ["JobKeepsFailing", false, failures, ["0x10 4x109"]],
+  ...(
+    [
+      ["JobKeepsFailing", failedAt],
+      ["JobsNotProgressing", eventAt],
+    ] as const
+  ).flatMap(([alert, metric]) => [
+    [alert, true, metric, ["_x100 6000x20"]] as const,
+    // Every failure ends the process, whose successor has the same labels.
+    [alert, true, metric, ["0+60x120"]] as const,
+    // The process has gone.
+    [alert, true, metric, ["_x70 4200 stale"]] as const,
+    [alert, false, metric, ["_x10 600x110"]] as const,
+    // A scrape failed an hour ago, and a new process exports an old time.
+    [alert, false, metric, ["_x10 600x49 stale 600x60", "_x110 600x10"]] as const,
+  ]),
   // The only instance has gone, or a run blocks it.
   ["ScheduleOverdue", true, nextRun, ["60+60x30 stale"]],
   ["ScheduleOverdue", true, nextRun, ["1800x120"]],

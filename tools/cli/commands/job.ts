@@ -131,7 +131,7 @@ const resume = onJob(
   {
     name: "job resume",
     summary: "Ends the pause of a job",
-    details: `The leader of a schedule has skipped the slots of the pause, unless it has missed: "all". ${needsSupport}`,
+    details: `A schedule skips the slots of the pause, even if no instance was running, unless it has missed: "all". ${needsSupport}`,
   },
   async (context, job) => {
     const { name } = job;

@@ -3,13 +3,13 @@
 import type { JobInfo, JobInstance, JobOrder, JobResult } from "../../../recipes/internal.ts";
 import { formatLeaseId } from "../../../sdk/internal.ts";
 import { goDuration } from "../../../server/lib/go-text.ts";
-import { errorText, lateSlotMs } from "../../diagnostics/doctor/jobs.ts";
+import { errorText, lateSlotMs, patternText, rivalPatterns } from "../../diagnostics/doctor/jobs.ts";
 import { describeHolder } from "../../diagnostics/explain/explanation.ts";
 import { lines, table, timeOf } from "./report.ts";
 
-function instanceJson({ info, leaseId, isControllable }: JobInstance): object {
+function instanceJson({ info, leaseId, isControllable, pattern, timeZone }: JobInstance): object {
   const { host, pid, service, label } = info ?? {};
-  return { host, pid, service, label, leaseId: formatLeaseId(leaseId), isControllable };
+  return { host, pid, service, label, leaseId: formatLeaseId(leaseId), isControllable, pattern, timeZone };
 }
 
 export const jobJson = (job: JobInfo): object => ({
@@ -22,8 +22,6 @@ const timeText = (date: Date): string => timeOf(date.getTime());
 const instanceText = ({ info, leaseId }: JobInstance): string => describeHolder(info, leaseId);
 const durationText = ({ durationMs }: JobResult): string =>
   durationMs === undefined ? "unknown" : goDuration(durationMs * 1e6);
-const patternText = ({ pattern, timeZone }: JobInfo): string =>
-  pattern === undefined ? "" : `${pattern} (${timeZone})`;
 
 const resultText = (result: JobResult): string => `${result.state} ${errorText(result)}`.trimEnd();
 
@@ -59,16 +57,20 @@ export function jobTable(jobs: readonly JobInfo[], nowMs: number): string {
 
 export function jobText(job: JobInfo, nowMs: number): string {
   const { running, pause, request, results } = job;
+  const disagree = rivalPatterns(job).length > 0;
   const facts: readonly (readonly [string, string | undefined])[] = [
     [job.kind === "schedule" ? "Schedule" : "Singleton", job.name],
     ["Pattern", patternText(job)],
+    ["Warning", disagree ? "the instances disagree on the pattern, and only that of the leader runs" : undefined],
     ["State", stateText(job)],
     ["Paused", pause && orderText(pause)],
     ["Requested", request && orderText(request)],
     ["Running", running && `on ${running.by} since ${timeText(running.startedAt)}`],
     ["Next run", nextText(job, nowMs)],
     ...job.instances.map((instance) => {
-      const text = instanceText(instance) + (instance.isControllable ? "" : ", which ignores pauses and requests");
+      const own = disagree ? `, with ${patternText(instance) || "no pattern"}` : "";
+      const text =
+        instanceText(instance) + own + (instance.isControllable ? "" : ", which ignores pauses and requests");
       return [instance === job.leader ? "Leader" : "Standby", text] as const;
     }),
   ];

@@ -2,7 +2,7 @@
 import { z } from "zod";
 import { JobHandle, type JobInfo, type JobOrder, maxJobResults } from "../../../recipes/internal.ts";
 import { formatLeaseId } from "../../../sdk/internal.ts";
-import { errorText } from "../../diagnostics/doctor/jobs.ts";
+import { errorText, rivalPatterns } from "../../diagnostics/doctor/jobs.ts";
 import { ApiError } from "../http/api-error.ts";
 import type { Route } from "../http/routes.ts";
 import { nonEmptyString, validate } from "../http/validate.ts";
@@ -69,6 +69,7 @@ function toRow(job: JobInfo): JobRow {
     kind,
     pattern,
     timeZone,
+    rivalPatterns: rivalPatterns(job),
     nextRunAt: job.nextRunAt?.toJSON(),
     leader: leader && {
       leaseId: formatLeaseId(leader.leaseId),
@@ -78,7 +79,7 @@ function toRow(job: JobInfo): JobRow {
     runningSince: job.running?.startedAt.toJSON(),
     pause: job.pause && toOrderRow(job.pause),
     request: job.request && toOrderRow(job.request),
-    results: job.results.map((result) => ({
+    results: job.results.map(({ reportedAt: _, ...result }) => ({
       ...result,
       startedAt: result.startedAt.toJSON(),
       error: errorText(result) || undefined,

@@ -26,6 +26,8 @@ export interface JobRow {
   readonly kind: "schedule" | "singleton";
   readonly pattern: string | undefined;
   readonly timeZone: string | undefined;
+  /** What the instances would run, the leader's first. Empty if they agree. */
+  readonly rivalPatterns: readonly string[];
   /** In the past if the schedule is overdue. Absent while it is paused. */
   readonly nextRunAt: string | undefined;
   readonly leader: HolderIdentity | undefined;

@@ -1,4 +1,4 @@
-// Reports a schedule or singleton that fails, makes no progress or is paused.
+// Reports a schedule or singleton that fails, makes no progress or is paused, or whose instances disagree.
 
 import type { JobInfo, JobResult, StoredJob } from "../../../recipes/internal.ts";
 import { shellQuotePositional } from "../../../server/lib/shell-quote.ts";
@@ -14,16 +14,44 @@ export const lateSlotMs = 60_000;
 export const errorText = ({ error }: JobResult): string =>
   [error?.name, error?.code].filter((part) => part !== undefined).join(" ");
 
+/** Returns the pattern of a job or an instance with its time zone, or `""` if it has none. */
+export const patternText = ({ pattern, timeZone }: Pick<JobInfo, "pattern" | "timeZone">): string =>
+  pattern === undefined ? "" : `${pattern} (${timeZone})`;
+
+/**
+ * Returns what the instances would run, the leader's first, or nothing if they agree. An instance that takes no orders is of
+ * an SDK that may not state its pattern.
+ */
+export function rivalPatterns({ instances }: JobInfo): readonly string[] {
+  const known = instances.filter(({ pattern, isControllable }) => pattern !== undefined || isControllable);
+  const patterns = new Set(known.map((instance) => patternText(instance) || "singleton"));
+  return patterns.size > 1 ? [...patterns] : [];
+}
+
 export function checkJob(job: StoredJob, nowMs: number): readonly Finding[] {
   const advice = `quorate job show ${shellQuotePositional(job.info.name)}`;
-  return [...failureFindings(job, advice), ...progressFindings(job, nowMs, advice), ...pauseFindings(job.info, advice)];
+  return [
+    ...failureFindings(job, advice),
+    ...progressFindings(job, nowMs, advice),
+    ...pauseFindings(job.info, advice),
+    ...patternFindings(job.info, advice),
+  ];
+}
+
+function patternFindings(info: JobInfo, advice: string): readonly Finding[] {
+  const patterns = rivalPatterns(info).join("; ");
+  return patterns === "" ? [] : [finding("warning", "schedule.patternsDiffer", { name: info.name, patterns }, advice)];
 }
 
 function failureFindings({ info, hasTimedOut }: StoredJob, advice: string): readonly Finding[] {
   const { name, consecutiveFailures: count, results } = info;
   if (hasTimedOut && count < 2) return [finding("warning", "schedule.timedOut", { name }, advice)];
   const last = results.find(({ state }) => state === "failed");
-  if (count === 0 || last === undefined) return [];
+  if (count === 0 || last === undefined) {
+    // No leader has repeated the run yet, or recorded it as failed.
+    const stopped = results[0]?.state === "interrupted" && info.running === undefined ? results[0] : undefined;
+    return stopped === undefined ? [] : [finding("note", "job.interrupted", { name, who: stopped.by }, advice)];
+  }
   const error = errorText(last) || "?";
   return count === 1
     ? [finding("note", "job.failed", { name, error, who: last.by }, advice)]

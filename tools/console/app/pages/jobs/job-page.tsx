@@ -11,7 +11,7 @@ import { duration, shortTime } from "../../lib/time.ts";
 import { Age } from "../../ui/age.tsx";
 import { DataTable } from "../../ui/data-table.tsx";
 import { EmptyState } from "../../ui/empty-state.tsx";
-import { Progress } from "../../ui/notice.tsx";
+import { Notice, Progress } from "../../ui/notice.tsx";
 import { Breadcrumb, Fact, Page, Section } from "../../ui/page.tsx";
 import { TruncatedText } from "../../ui/truncated-text.tsx";
 import { OrderDialog } from "./order-dialog.tsx";
@@ -24,6 +24,7 @@ const text = texts({
     goneHint: "No schedule or singleton has this name. Check the name and the namespace.",
     status: "Status",
     requested: (by: string) => `${by} has requested a run, which has not started yet`,
+    rivalPatterns: "The instances disagree on the pattern, and only that of the leader runs:",
     instances: "All instances",
     started: "Started",
     runningSince: "Current run started",
@@ -41,6 +42,7 @@ const text = texts({
     goneHint: "没有此名称的定时任务或单例任务。请检查名称和命名空间。",
     status: "概况",
     requested: (by) => `${by} 已请求运行，尚未开始`,
+    rivalPatterns: "各实例的时间表达式不一致，只有 leader 的表达式会运行：",
     instances: "所有实例",
     started: "开始时间",
     runningSince: "本次运行开始于",
@@ -80,6 +82,11 @@ export function JobPage({ name }: { readonly name: string }): JSX.Element {
       {value !== undefined && job === undefined && <EmptyState title={t.gone} hint={t.goneHint} />}
       {job?.pause !== undefined && <Pause {...job.pause} />}
       {job?.request !== undefined && <Order order={job.request} level="note" title={t.requested(job.request.by)} />}
+      {job !== undefined && job.rivalPatterns.length > 0 && (
+        <Notice level="warning">
+          {t.rivalPatterns} <code>{job.rivalPatterns.join("; ").slice(0, 300)}</code>
+        </Notice>
+      )}
       {job !== undefined && <Status {...job} />}
       {job !== undefined && <Results results={job.results} />}
       {order !== undefined && <OrderDialog {...order} onClose={close} />}

@@ -20,6 +20,7 @@ export const jobText = texts({
     noInstance: "No instance",
     failing: (n: string) => `Failures in a row: ${n}`,
     failingAtLeast: (n: string) => `Failures in a row: at least ${n}`,
+    patternsDiffer: "Patterns differ",
     running: "Running",
     active: "Active",
     results: { done: "Succeeded", failed: "Failed", interrupted: "Interrupted" },
@@ -34,13 +35,15 @@ export const jobText = texts({
     noInstance: "无实例",
     failing: (n) => `连续失败 ${n} 次`,
     failingAtLeast: (n) => `连续失败至少 ${n} 次`,
+    patternsDiffer: "时间表达式不一致",
     running: "运行中",
     active: "已启用",
     results: { done: "成功", failed: "失败", interrupted: "已中断" },
   },
 });
 
-export function JobState({ pause, instances, failures, mayHaveMoreFailures, runningSince }: JobRow): JSX.Element {
+export function JobState(job: JobRow): JSX.Element {
+  const { pause, instances, failures, mayHaveMoreFailures, runningSince, rivalPatterns } = job;
   const t = jobText();
   const isRunning = runningSince !== undefined;
   return (
@@ -54,6 +57,7 @@ export function JobState({ pause, instances, failures, mayHaveMoreFailures, runn
       {failures > 0 && (
         <Badge level="problem">{(mayHaveMoreFailures ? t.failingAtLeast : t.failing)(count(failures))}</Badge>
       )}
+      {rivalPatterns.length > 0 && <Badge level="warning">{t.patternsDiffer}</Badge>}
       {isRunning && <Badge level="note">{t.running}</Badge>}
       {pause === undefined && instances > 0 && failures === 0 && !isRunning && <Badge level="good">{t.active}</Badge>}
     </span>
