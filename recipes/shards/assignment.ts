@@ -3,6 +3,7 @@
 
 import { createHash } from "node:crypto";
 import type { ShardState } from "./layout.ts";
+import { requiredUptimeSeconds } from "./probation.ts";
 
 export interface Assignment {
   /** How many shards the member should own. */
@@ -47,16 +48,26 @@ export function assign(
   const isComplete = free.length === 0;
   // A blocked member might not start a shard that moves to it, so it gets a share only if all are blocked.
   const unblocked = [...members].filter(([, { isBlocked }]) => !isBlocked);
-  const eligible = unblocked.length > 0 ? unblocked : [...members];
-  const base = Math.floor(ids.size / eligible.length);
+  const able = unblocked.length > 0 ? unblocked : [...members];
+  const minUptime = requiredUptimeSeconds(
+    [...members.values()],
+    able.map(([, entry]) => entry),
+  );
+  const eligible = able.filter(([, { uptimeSeconds = 0 }]) => uptimeSeconds >= minUptime);
+  // A member on probation keeps what it has: if it is alive, a move would interrupt its tasks for nothing.
+  const kept = new Map(
+    able.filter(([, { uptimeSeconds = 0 }]) => uptimeSeconds < minUptime).map(([id]) => [id, counts.get(id) ?? 0]),
+  );
+  const shared = ids.size - [...kept.values()].reduce((sum, count) => sum + count, 0);
+  const base = Math.floor(shared / eligible.length);
   const shares = eligible
     .map(([member, { rank }]) => ({ member, rank, count: counts.get(member) ?? 0 }))
     .sort(byRank)
     .map(({ member, count }, index) => {
-      const quota = index < ids.size % eligible.length ? base + 1 : base;
+      const quota = index < shared % eligible.length ? base + 1 : base;
       return { member, quota, excess: count - quota, claims: free.splice(0, Math.max(0, quota - count)) };
     });
-  const { quota = 0, claims = [] } = shares.find(({ member }) => member === self) ?? {};
+  const { quota = kept.get(self) ?? 0, claims = [] } = shares.find(({ member }) => member === self) ?? {};
   const senders = shares.filter(({ excess }) => excess > 0).length;
   const receivers = shares.filter(({ excess }) => excess < 0).length;
   return { quota, claims, sendersPerReceiver: Math.max(1, senders) / Math.max(1, receivers), isComplete };

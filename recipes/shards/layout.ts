@@ -52,11 +52,18 @@ export interface Entry extends Pick<KeyValue, "value" | "leaseId" | "createRevis
   readonly isBlocked: boolean;
   /** Of a member: whether its tasks keep failing and none is healthy, so that no other member stands aside for it. */
   readonly isFailing: boolean;
+  /** Of a member: how long it has lasted at least; see probation.ts. `undefined` if its SDK does not say. */
+  readonly uptimeSeconds: number | undefined;
+  /** Of a member: the uptime that it demands of all, because it has seen early crashes. */
+  readonly minUptimeSeconds: number;
+  /** Of a member: whether it is about to delete its key, which is then no crash. */
+  readonly isLeaving: boolean;
 }
 
 /** Any value is accepted: an owner key blocks its shard, regardless of which client wrote it. */
 export function toEntry({ value, leaseId, createRevision, modRevision }: KeyValue): Entry {
-  const { member, address, rank, failures, stuck, isSending, isBlocked, isFailing } = parseFields(value);
+  const { member, address, rank, failures, stuck, isSending, isBlocked, isFailing, ...fields } = parseFields(value);
+  const { uptimeSeconds, minUptimeSeconds, isLeaving } = fields;
   return {
     value,
     leaseId,
@@ -70,8 +77,18 @@ export function toEntry({ value, leaseId, createRevision, modRevision }: KeyValu
     isSending: isSending === true,
     isBlocked: isBlocked === true,
     isFailing: isFailing === true,
+    uptimeSeconds: typeof uptimeSeconds === "number" ? uptimeSeconds : undefined,
+    minUptimeSeconds: typeof minUptimeSeconds === "number" ? minUptimeSeconds : 0,
+    isLeaving: isLeaving === true,
   };
 }
+
+/** A member that has lasted this long is trusted, and its end says nothing about its successor. */
+export const provenUptimeSeconds = 120;
+
+/** Whether the other members take the deletion of this key for an early crash. */
+export const endsEarly = ({ uptimeSeconds, isLeaving }: Entry): boolean =>
+  !isLeaving && uptimeSeconds !== undefined && uptimeSeconds < provenUptimeSeconds;
 
 /** The keys of one name at one revision. */
 export class ShardState {
@@ -81,6 +98,8 @@ export class ShardState {
   readonly owners = new Map<string, Entry>();
   /** `0n` until the first batch. */
   revision = 0n;
+  /** How many young members this view has seen end without leaving. */
+  earlyCrashes = 0;
   readonly #name: string;
   readonly #added = new Set<string>();
   readonly #mirror = new RangeMirror(toEntry);
@@ -96,10 +115,12 @@ export class ShardState {
 
   apply(batch: WatchBatch<string>): void {
     const previousCount = this.count;
-    for (const { key, after } of this.#mirror.apply(batch)) {
+    for (const { key, before, after } of this.#mirror.apply(batch)) {
       const [, kind, id = ""] = /^(\w+)\/(.*)$/s.exec(key.slice(shardsPrefix(this.#name).length)) ?? [];
       if (!isValidId(id)) continue;
       if (kind === "ids") this.#added[after === undefined ? "delete" : "add"](id);
+      if (kind === "members" && after === undefined && before !== undefined && endsEarly(before))
+        this.earlyCrashes += 1;
       const entries = kind === "members" ? this.members : kind === "owners" ? this.owners : undefined;
       if (after === undefined) entries?.delete(id);
       else entries?.set(id, after);

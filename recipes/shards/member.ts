@@ -13,14 +13,15 @@ import { type LocalLock, tryAcquireLocalLock } from "../ownership/session-keys.t
 import { throwIfNoLease } from "../ownership/session-retry.ts";
 import type { Session } from "../session/session.ts";
 import { rankOf } from "./assignment.ts";
-import { countKey, type Entry, hasNoOwners, maxWritesPerTxn, shardKey } from "./layout.ts";
+import { countKey, type Entry, endsEarly, hasNoOwners, maxWritesPerTxn, shardKey } from "./layout.ts";
+import type { ProbationStatus } from "./probation.ts";
 import type { ShardMap } from "./shard-map.ts";
 
 /** What the member's keys should become. */
 export interface Plan {
   readonly isLeaving: boolean;
   /** The fields of the member key. */
-  readonly status: Pick<Entry, "stuck" | "isSending" | "isBlocked" | "isFailing">;
+  readonly status: Pick<Entry, "stuck" | "isSending" | "isBlocked" | "isFailing"> & ProbationStatus;
   readonly claims: readonly string[];
   /** Owner keys that no task uses or will use. */
   readonly releases: readonly (readonly [id: string, token: bigint])[];
@@ -41,6 +42,7 @@ export class Member implements Disposable {
   readonly #guard: LocalLock;
   /** Set while a younger member has this address. */
   #sharedAddressTimer: Timer | undefined;
+  #hasAnnouncedLeave = false;
 
   constructor(map: ShardMap, session: Session, count: string, address: string | undefined) {
     this.session = session;
@@ -96,6 +98,7 @@ export class Member implements Disposable {
     const writes = this.#nextWrites(plan);
     if (writes.length === 0) return false;
     const plannedRevision = keys.revision;
+    if (plan.isLeaving) await this.#announceLeave(plan.status, signal);
     const batch = client.txn().then(...writes.map((write) => write.asOp()));
     const { responses, revision } = await batch.commit({ signal }).catch((error: unknown) => {
       if (isUnconfirmed(error) && this.entry === undefined) this.#guard.hasUnknownWrite = true;
@@ -112,6 +115,19 @@ export class Member implements Disposable {
     this.#guard.leave();
   }
 
+  /** Tells the others that the end of a young member is no crash. It tries once, because a failure only delays a newcomer's share. */
+  async #announceLeave(status: Plan["status"], signal: AbortSignal): Promise<void> {
+    const { entry } = this;
+    if (entry === undefined || !endsEarly(entry) || this.#hasAnnouncedLeave) return;
+    this.#hasAnnouncedLeave = true;
+    const write = this.#put(this.#key, entry.modRevision, { rank: entry.rank, ...status, isLeaving: true });
+    await write.commit({ signal }).catch((error: unknown) => {
+      throwIfNoLease(this.session, error);
+      // A full store accepts the deletions that follow.
+      if (!(error instanceof QuorateError && error.code === "NO_SPACE")) throw error;
+    });
+  }
+
   /** Deletes are sent alone, because a full store rejects a transaction that has a put. */
   #nextWrites({ isLeaving, status, claims, releases, rewrites }: Plan): readonly Write[] {
     const { client, name, keys } = this.#map;
@@ -120,11 +136,11 @@ export class Member implements Disposable {
     const deletes = releases
       .slice(0, maxWritesPerTxn)
       .map(([id, token]) => remove(shardKey(name, "owners", id), token));
-    if (isLeaving) return entry === undefined ? deletes : [remove(this.#key, entry.modRevision), ...deletes];
-    if (deletes.length > 0) return deletes;
+    const isMember = compare(this.#key).createRevision("==", entry?.createRevision ?? 0n);
+    if (isLeaving && entry !== undefined) return [client.txn().if(isMember).then(op.delete(this.#key)), ...deletes];
+    if (isLeaving || deletes.length > 0) return deletes;
     if (keys.count === undefined) return this.#storeCount();
     if (entry === undefined) return [this.#putStatus(status).if(compare(countKey(name)).value("==", this.#count))];
-    const isMember = compare(this.#key).createRevision("==", entry.createRevision);
     if (!isDeepStrictEqual(entry, { ...entry, ...status })) return [this.#putStatus(status)];
     const ownerKey = (id: string): string => shardKey(name, "owners", id);
     if (claims.length > 0)

@@ -61,6 +61,9 @@ type Task<State> = (shard: ShardContext<State>) => unknown;
 /** A plan visits every shard, so the events of this period share one. */
 const planIntervalMs = (shards: number): number => Math.max(10, shards / 100);
 
+/** How long a member whose session was closed waits before it joins again. Otherwise it would take back what it just handed over. */
+const handoverMs = 250;
+
 /** Validates the options before the base class starts its watch. */
 function readOptions(client: Client, options: ShardsOptions, task: unknown) {
   const names = ["shards", "address", "rebalanceDelay", "startsPerSecond", "restartDelay", "session", "fetch"];
@@ -294,6 +297,7 @@ export class Shards<State = void> extends ShardMap {
     await this.#serve(member);
     this.#member = undefined;
     if (fixedSession?.isClosing) void this.close();
+    else if (session.isClosing) await sleep(this.client.clock, handoverMs, signal);
     else if (!signal.aborted) fixedSession?.throwIfLost();
   }
 

@@ -12,6 +12,7 @@ import { maxRestartDelayMs } from "../jobs/singleton.ts";
 import { assign } from "./assignment.ts";
 import type { ShardState } from "./layout.ts";
 import type { Member, Plan } from "./member.ts";
+import { Probation } from "./probation.ts";
 import { ShardRun } from "./shard-run.ts";
 import { type ShardHealth, StandAside } from "./stand-aside.ts";
 
@@ -55,6 +56,7 @@ export class TaskPool<State> {
   readonly #keys: ShardState;
   readonly #options: PoolOptions<State>;
   readonly #standAside: StandAside;
+  readonly #probation: Probation;
   readonly #slots = new Map<string, Slot>();
   #members = "";
   #membersChangedMs = 0;
@@ -68,6 +70,10 @@ export class TaskPool<State> {
     this.#name = name;
     this.#keys = keys;
     this.#options = options;
+    this.#probation = new Probation(
+      () => client.clock.nowMs(),
+      (atMs) => this.#isDue(atMs),
+    );
     this.#standAside = new StandAside({
       name,
       maxRebalanceDelayMs: maxRebalanceDelays * options.rebalanceDelayMs,
@@ -114,9 +120,10 @@ export class TaskPool<State> {
       member.substitute !== undefined,
     );
     const isBlocked = isAside || [...this.runs.values()].some(({ session }) => session !== member.session);
+    const probation = this.#probation.update(member.entry, this.#keys.earlyCrashes);
     return {
       isLeaving,
-      status: { stuck: stuck.slice(0, maxReportedStuck), isSending, isBlocked, isFailing },
+      status: { stuck: stuck.slice(0, maxReportedStuck), isSending, isBlocked, isFailing, ...probation },
       claims,
       releases: released.map(({ id, token }) => [id, token]),
       rewrites: spent.map(({ id, token, failures }) => [id, token, failures]),
