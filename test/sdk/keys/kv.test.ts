@@ -115,7 +115,8 @@ eachTarget((world) => {
     const slow = jsonCodec(z.object({ name: z.string() }).refine(async ({ name }) => name !== "Eve"));
     await kv.put(key, { name: "Ada" }, { codec: slow });
     assert.equal((await kv.get(key, { codec: slow }))?.value.name, "Ada");
-    await kv.put(key, { name: "Eve" }, { codec: slow });
+    await assert.rejects(kv.put(key, { name: "Eve" }, { codec: slow }), CodecError);
+    await kv.put(key, '{"name": "Eve"}');
     await assert.rejects(kv.list({ prefix: key }, { codec: slow }), CodecError);
   });
 
