@@ -95,7 +95,7 @@ export type ErrorCode =
   | "RESOURCE_EXHAUSTED"
   /** The store's revision is lower than one that the client has seen, as after a snapshot restore. */
   | "REVISION_REGRESSED"
-  /** The instance of a scheduled run crashed or lost its leadership, and the run is not repeated. */
+  /** A crash, a shutdown or a loss of leadership cut a scheduled run short, and the run is not repeated. */
   | "RUN_INTERRUPTED"
   /** A run of a job or queue handler takes long, has ignored its signal, or could not start at its scheduled time. */
   | "RUN_OVERDUE"

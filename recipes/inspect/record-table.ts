@@ -6,7 +6,7 @@
 import type { KeyRange } from "../../sdk/index.ts";
 import { parseFields } from "../../sdk/internal/json-fields.ts";
 import { codecs } from "../config/releases/release-layout.ts";
-import { decodeKind, jobKeys } from "../jobs/job-records.ts";
+import { decodeKind, decodePeriod, jobKeys } from "../jobs/job-records.ts";
 import { decodeRecord } from "../jobs/schedule-record.ts";
 import { lenientText, parseHolder } from "../ownership/contenders.ts";
 import { readEndpoint } from "../registry/records/endpoint-record.ts";
@@ -281,6 +281,12 @@ export const recordForms: readonly RecordForm[] = [
     part: "order",
     layout: /^(?<name>.+)\/\/job\/control\/(?:pause|request)$/s,
     hasContent: (value) => typeof parseFields(text(value))["by"] === "string",
+  },
+  {
+    recipe: "job",
+    part: "resumed",
+    layout: /^(?<name>.+)\/\/job\/control\/resumed$/s,
+    hasContent: (value) => decodePeriod(text(value)) !== undefined,
   },
   {
     recipe: "application",

@@ -8,6 +8,7 @@
 import { hostname } from "node:os";
 import { fieldsOf, parseFields } from "../../sdk/internal/json-fields.ts";
 import { jobFailingChannel, jobRunChannel } from "../diagnostics.ts";
+import { identifyError } from "../internal/describe-failure.ts";
 import { jobPrefix } from "../ownership/contenders.ts";
 import { toDate } from "./schedule-record.ts";
 import type { PausePeriod } from "./slot-cursor.ts";
@@ -114,16 +115,6 @@ export function publishResult(name: string, history: JobHistory): void {
   const failures = consecutiveFailures(kind, results, endMsOf(newest));
   jobRunChannel.publish({ kind, name, state: newest.state, durationMs: newest.durationMs, failures });
   publishFailing(name, history, endMsOf(newest));
-}
-
-/** Keeps a name or a code only if it has the form of an identifier, because a library may put any text there. */
-export function identifyError(error: unknown): NonNullable<JobResult["error"]> {
-  const { name, code } = fieldsOf(error);
-  const identifier = (value: unknown): string | undefined =>
-    (typeof value === "string" || typeof value === "number") && /^[\w.-]{1,64}$/.test(`${value}`)
-      ? `${value}`
-      : undefined;
-  return { name: identifier(name), code: identifier(code) };
 }
 
 const textOf = (value: unknown): string | undefined => (typeof value === "string" ? value : undefined);

@@ -26,6 +26,7 @@ import type { Leadership } from "../election/election.ts";
 import { reasonOf } from "../errors.ts";
 import { emitFailure } from "../internal/callbacks.ts";
 import { checkClient } from "../internal/check-client.ts";
+import { identifyError } from "../internal/describe-failure.ts";
 import { RunMonitor, toRunTimeoutMs } from "../internal/run-monitor.ts";
 import { anySignal, waitForCompletion } from "../internal/waiting.ts";
 import { checkedName } from "../ownership/contenders.ts";
@@ -33,7 +34,6 @@ import { JobControls } from "./job-controls.ts";
 import {
   decodeOrder,
   emptyHistory,
-  identifyError,
   type JobResult,
   pauseKey,
   processName,

@@ -15,6 +15,7 @@ import { jobFailingChannel } from "../diagnostics.ts";
 import { Election, type Leadership } from "../election/election.ts";
 import { OwnershipLostError, reasonOf } from "../errors.ts";
 import { emitFailure } from "../internal/callbacks.ts";
+import { identifyError } from "../internal/describe-failure.ts";
 import { RunMonitor } from "../internal/run-monitor.ts";
 import { cleanupTimeoutMs, waitForCompletion } from "../internal/waiting.ts";
 import type { RecipeOptions } from "../options.ts";
@@ -27,7 +28,6 @@ import {
   decodeHistory,
   emptyHistory,
   historyKey,
-  identifyError,
   type JobResult,
   processName,
   publishFailing,

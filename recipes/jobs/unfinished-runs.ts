@@ -1,7 +1,8 @@
 // Decides what a new leader does about the runs that a crash or a shutdown has cut short. Each is repeated or reported.
 
 import { QuorateError } from "../../sdk/index.ts";
-import { identifyError, type JobHistory, type JobResult, type RunStart, withResult } from "./job-records.ts";
+import { identifyError } from "../internal/describe-failure.ts";
+import { type JobHistory, type JobResult, type RunStart, withResult } from "./job-records.ts";
 import type { ScheduleRecord } from "./schedule-record.ts";
 
 /** Crashes after which a slot is abandoned. A job that kills its process would otherwise kill every instance in turn. */

@@ -91,11 +91,15 @@ export const recipeCases: { readonly [name: string]: RecipeCase } = {
   "a schedule": {
     async advance(client, name, mark, step) {
       const job = new JobHandle(client, name);
-      await using _schedule = startSchedule(client, name, "0 0 1 1 *", () => undefined);
+      await using schedule = startSchedule(client, name, "0 0 1 1 *", () => undefined);
       await waitFor("the schedule has a record", async () => (await client.kv.get(name)) !== undefined);
       if (step > 1) await job.resume();
       await job.requestRun({ by: mark });
       await waitFor("the run has ended", async () => (await job.inspect())?.results.length === step);
+      await schedule.close();
+      await job.pause({ by: mark });
+      // Without a leader, this leaves a record of its own.
+      await job.resume();
       await job.pause({ by: mark });
     },
     async verify(client, name, mark, step) {
