@@ -21,6 +21,10 @@ export async function replaceCredentialFile(path: string, text: string): Promise
   await access(path, constants.W_OK);
   // The owner of a directory could replace its entry with a link, and so redirect a write by root.
   for (let dir = dirname(path); process.geteuid?.() === 0 && dir !== dirname(dir); dir = dirname(dir)) {
+    if (process.permission?.has("fs.read", dir) === false) {
+      const remedy = "run it as another user, or grant --allow-fs-read for every directory above the file";
+      throw new Error(`this process is root, and may not check who owns ${dir}; ${remedy}`);
+    }
     if ((await lstat(dir)).uid !== 0) throw new Error(`this process is root, and ${dir} belongs to another user`);
   }
   const { mode, uid, gid } = await stat(path);

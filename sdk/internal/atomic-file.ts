@@ -1,7 +1,7 @@
 // Replaces caches, credentials and rendered files. By default the files are readable only by their owner, because they may
 // contain secrets.
 import { constants, existsSync } from "node:fs";
-import { mkdir, open, readFile, rename, rm } from "node:fs/promises";
+import { chmod, type FileHandle, lchown, mkdir, open, readFile, rename, rm } from "node:fs/promises";
 import { basename, dirname, join } from "node:path";
 import { randomUuid, systemRandom } from "./random.ts";
 
@@ -24,17 +24,38 @@ const sharedMarginBytes = 4096;
 
 /**
  * Replaces a file atomically, creating missing parent directories. A file that cannot be renamed over, such as one that
- * is mounted alone into a container, is overwritten in place. A crash of the process or a full disk then still leaves
+ * is mounted alone into a container or is all that `--allow-fs-write` grants, is overwritten in place. A crash of the process or a full disk then still leaves
  * the old or the new text, possibly followed by newlines.
  */
 export async function replaceFile(path: string, text: string, attributes: FileAttributes = {}): Promise<void> {
-  await mkdir(dirname(path), { recursive: true });
   try {
+    await mkdir(dirname(path), { recursive: true });
     await writeAndRename(path, text, attributes);
   } catch (error) {
-    if (!irreplaceableCodes.includes(codeOf(error)) || !existsSync(path)) throw error;
-    await overwrite(path, Buffer.from(text), attributes);
+    const isDenied = codeOf(error) === "ERR_ACCESS_DENIED";
+    if (!isDenied && !(irreplaceableCodes.includes(codeOf(error)) && existsSync(path))) throw error;
+    await overwrite(path, Buffer.from(text), attributes, isDenied ? constants.O_CREAT : 0);
   }
+}
+
+type WritableFile = Pick<FileHandle, "writeFile" | "truncate" | "stat" | "chmod" | "chown" | "sync" | "close">;
+
+/**
+ * Opens a file for writing. The permission model of Node.js disables fsync, fchmod and fchown, whatever it grants. Under
+ * it, each write is durable by itself, and the attributes are changed by path.
+ */
+async function openForWriting(path: string, flags: number): Promise<WritableFile> {
+  if (process.permission === undefined) return open(path, constants.O_WRONLY | flags, 0o600);
+  const handle = await open(path, constants.O_WRONLY | constants.O_SYNC | flags, 0o600);
+  return {
+    writeFile: handle.writeFile.bind(handle),
+    truncate: handle.truncate.bind(handle),
+    stat: handle.stat.bind(handle),
+    close: handle.close.bind(handle),
+    chmod: (mode) => chmod(path, mode),
+    chown: (uid, gid) => lchown(path, uid, gid),
+    sync: async () => undefined,
+  };
 }
 
 const codeOf = (error: unknown): string => (error as NodeJS.ErrnoException).code ?? "";
@@ -42,7 +63,7 @@ const codeOf = (error: unknown): string => (error as NodeJS.ErrnoException).code
 async function writeAndRename(path: string, text: string, { mode, owner }: FileAttributes): Promise<void> {
   // A hidden name keeps the partial file out of patterns such as `conf.d/*`.
   const scratch = join(dirname(path), `.${basename(path)}.${randomUuid(systemRandom).slice(0, 8)}.tmp`);
-  const handle = await open(scratch, "wx", 0o600);
+  const handle = await openForWriting(scratch, constants.O_CREAT | constants.O_EXCL);
   try {
     try {
       await handle.writeFile(text);
@@ -64,8 +85,13 @@ async function writeAndRename(path: string, text: string, { mode, owner }: FileA
 }
 
 /** Allocates the space first and writes once, so that no step leaves a part of either text. */
-async function overwrite(path: string, bytes: Buffer, { mode = 0o600, isShared }: FileAttributes): Promise<void> {
-  const handle = await open(path, constants.O_WRONLY | constants.O_NOFOLLOW);
+async function overwrite(
+  path: string,
+  bytes: Buffer,
+  { mode = 0o600, isShared }: FileAttributes,
+  flags: number,
+): Promise<void> {
+  const handle = await openForWriting(path, constants.O_NOFOLLOW | flags);
   try {
     const before = await handle.stat();
     if ((before.mode & 0o777) !== mode) await handle.chmod(mode);
@@ -85,7 +111,7 @@ async function overwrite(path: string, bytes: Buffer, { mode = 0o600, isShared }
 }
 
 async function appendNewlines(path: string, count: number): Promise<void> {
-  const handle = await open(path, constants.O_WRONLY | constants.O_APPEND | constants.O_NOFOLLOW);
+  const handle = await openForWriting(path, constants.O_APPEND | constants.O_NOFOLLOW);
   try {
     await handle.writeFile("\n".repeat(count));
     // Some file systems report a full disk only now.
