@@ -35,7 +35,14 @@ const bundled = ["@exodus/bytes", "@cfworker/json-schema", "jose", "yaml"];
  * The imports that many programs never use. V8 scans all code that it loads, so each is loaded on first use, and a bundled
  * one has a file of its own.
  */
-const deferred = ["@cfworker/json-schema", "croner", "jose/jwe/compact/decrypt", "jose/jwe/compact/encrypt", "yaml"];
+const deferred = [
+  "@cfworker/json-schema",
+  "croner",
+  "dotenv-expand",
+  "jose/jwe/compact/decrypt",
+  "jose/jwe/compact/encrypt",
+  "yaml",
+];
 const isBundled = (path) => bundled.some((name) => path === name || path.startsWith(`${name}/`));
 const libraryFile = (path) => `lib-${path.match(/[a-z]+/g).join("-")}.js`;
 

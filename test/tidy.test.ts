@@ -85,6 +85,7 @@ const packageHomes: { readonly [name: string]: readonly string[] } = {
   "agent-base": ["server/backup/s3-agents.ts"],
   bcryptjs: ["server/services/auth/password-worker.ts"],
   croner: ["recipes/jobs/"],
+  "dotenv-expand": ["recipes/config/env-expansion.ts"],
   "cross-spawn": ["tools/cli/"],
   diff: ["tools/console/app/"],
   "dns-packet": ["tools/discovery/dns/"],

@@ -7,21 +7,28 @@ import {
   isExcessive,
   isInexactInteger,
   parseDocument,
+  parseValue,
   readingsOf,
   type SourceTexts,
   yamlMapping,
 } from "./config-value.ts";
 import { type Variable, variableName } from "./config-variables.ts";
+import { maxSettings, settingsProblem } from "./document-limits.ts";
 import { type Steps, wait } from "./pass-pacer.ts";
 import type { SchemaNode } from "./schema-node.ts";
+import { fits } from "./schema-shape.ts";
 
 export type Checked<T> = { readonly value: T } | { readonly issues: readonly SourceProblem[] };
 
 /** A state under the chosen names and readings. */
 export interface BoundState {
   tree: ConfigTree;
-  /** The variable that supplies each path or one below it, by `pathId`. */
-  readonly variables: Map<string, Variable>;
+  /** The variable that supplies each path or one below it. */
+  readonly variables: Map<SchemaNode, Variable>;
+  /** Each variable, with the path that it was read as. */
+  readonly named: { readonly variable: Variable; readonly node: SchemaNode }[];
+  /** The problems of variables, which count only if the schema reads them; see `supplied-settings.ts`. */
+  readonly defects: { readonly node: SchemaNode; readonly message: string }[];
   /** The names that the schema was not known to declare, each with its parent. */
   readonly undeclared: [parent: SchemaNode, name: string][];
   readonly problems: SourceProblem[];
@@ -56,9 +63,12 @@ export class ConfigBinder {
   readonly #searches = new Map<string, Iterator<void>>();
   /** The names that matched each part of each variable in the current attempt. */
   #matches: [parent: SchemaNode, part: string, names: readonly string[] | undefined][] = [];
+  /** The settings that each variable with the option `inexactNames` resembled in the current attempt. */
+  #respelled: [node: SchemaNode, settings: readonly SchemaNode[]][] = [];
   #bound: readonly BoundState[] = [];
   /** Set once a name turns up that the JSON Schema does not describe. */
   #needsReads = false;
+  /** The values of the state that is being bound. */
   #valueCount = 0;
 
   constructor(root: SchemaNode, states: readonly ConfigSourceState[], clock: Clock) {
@@ -83,6 +93,7 @@ export class ConfigBinder {
       if (this.#needsReads) yield* check(this.#root.observe(input));
       // The reads, or a later source, may have revealed the name of a variable.
       if (this.#matches.some(([node, part, names]) => node.matching(part) !== names)) continue;
+      if (this.#respelled.some(([node, settings]) => node.respellings().length !== settings.length)) continue;
       if (bound.some(({ problems }) => problems.length > 0))
         return { issues: bound.flatMap(({ problems }) => problems), bound };
       const outcome = yield* check(input);
@@ -98,9 +109,18 @@ export class ConfigBinder {
     this.#ambiguous = [];
     this.#unions.clear();
     this.#matches = [];
-    this.#bound = this.#states.map(({ tree }) => ({ tree, variables: new Map(), undeclared: [], problems: [] }));
+    this.#respelled = [];
+    this.#bound = this.#states.map(({ tree }) => ({
+      tree,
+      variables: new Map(),
+      named: [],
+      defects: [],
+      undeclared: [],
+      problems: [],
+    }));
     for (const [index, state] of this.#states.entries()) {
       const bound = this.#bound[index]!;
+      this.#valueCount = 0;
       const { tree, texts } = state.variables ? this.#nameVariables(state.variables, bound) : state;
       bound.tree = (yield* this.#bindValue(tree, this.#root, index, texts, [])) as ConfigTree;
     }
@@ -110,23 +130,36 @@ export class ConfigBinder {
   #nameVariables(variables: readonly Variable[], bound: BoundState): Omit<ConfigSourceState, "revision"> {
     const byNode = new Map<SchemaNode, Variable>();
     for (const variable of variables) {
-      const node = this.#nodeOf(variable, bound.problems);
-      this.#needsReads ||= !node.isDescribed;
-      if (variable.isInjected && !this.#root.declared.has(node.path[0]!)) continue;
+      const node = this.#settingOf(variable, bound.problems);
+      if (node === undefined) continue;
+      bound.named.push({ variable, node });
+      if (variable.problem !== undefined) bound.defects.push({ node, message: variable.problem });
       const other = byNode.get(node);
       // Without a prefix, the other one may belong to the system, as HOSTNAME does beside HOST_NAME.
       const isUsual = ({ name, isFromFile }: Variable): boolean => !isFromFile && name === variableName("", node.path);
       const usual = other && [other, variable].find(isUsual);
-      if (other && !usual) {
-        bound.problems.push({ path: node.path, message: `${variable.name} conflicts with ${other.name}; unset one` });
+      if (other && !usual && other.text !== variable.text) {
+        bound.defects.push({ node, message: `${variable.name} conflicts with ${other.name}; unset one` });
       }
       byNode.set(node, usual ?? variable);
-      for (const { path } of node.lineage) bound.variables.set(pathId(path), usual ?? variable);
+      for (const ancestor of node.lineage) bound.variables.set(ancestor, usual ?? variable);
     }
     const entries = [...byNode].map(([{ path }, { text }]) => [path, text] as const);
     const named = treeOf(entries.sort(([a], [b]) => a.length - b.length));
-    for (const { path } of named.problems) bound.problems.push({ path, message: "conflicts with another variable" });
+    for (const { path, message } of named.problems) bound.defects.push({ node: this.#root.descendant(path), message });
     return named;
+  }
+
+  /** Returns the path that `variable` sets, or `undefined` if it is skipped. */
+  #settingOf(variable: Variable, problems: SourceProblem[]): SchemaNode | undefined {
+    const node = this.#nodeOf(variable, problems);
+    this.#needsReads ||= !node.isDescribed;
+    if (variable.isInjected) return this.#root.declared.has(node.path[0]!) ? node : undefined;
+    if (variable.inexactNames === undefined) return node;
+    const settings = node.respellings();
+    this.#respelled.push([node, settings]);
+    if (variable.inexactNames === "ignore" && settings.length > 0) return undefined;
+    return settings.length === 1 ? settings[0] : node;
   }
 
   #nodeOf({ name, path }: Variable, problems: SourceProblem[]): SchemaNode {
@@ -160,8 +193,13 @@ export class ConfigBinder {
     }
     if ((!isTree(value) && !Array.isArray(value)) || node.depth >= maxDepth) return value;
     if (node.shape.isUnion) this.#unions.add(node);
-    const { problems, undeclared, variables } = this.#bound[layer]!;
+    const { problems, defects, undeclared, variables } = this.#bound[layer]!;
     const isList = Array.isArray(value);
+    // The source could not count the values of a text that is read as a list or as YAML.
+    if (this.#valueCount + (isList ? value.length : 0) > maxSettings) {
+      if (problems.length === 0) problems.push({ path: [], message: settingsProblem });
+      return undefined;
+    }
     const entries: [string, unknown][] = Object.entries(value);
     for (const entry of entries) {
       const pause = ++this.#valueCount % valuesPerCheck === 0 ? yieldIfBusy(this.#clock) : undefined;
@@ -170,11 +208,14 @@ export class ConfigBinder {
       const inner = entry[1];
       const child = node.child(name);
       // The merge would drop it.
-      if (isReserved(name)) problems.push({ path: child.path, message: "reserved property name" });
+      if (isReserved(name)) {
+        if (variables.size > 0) defects.push({ node, message: `${name} is a reserved property name` });
+        else problems.push({ path: child.path, message: "reserved property name" });
+      }
       if (!isList && inner !== undefined && !node.declared.has(name)) {
         this.#needsReads ||= !child.isDescribed;
         undeclared.push([node, name]);
-        if (variables.size === 0 || !variables.has(pathId(child.path))) node.supply(name);
+        if (!variables.has(child)) node.supply(name);
       }
       if (!isSettled(inner, child, texts, path, name))
         entry[1] = yield* this.#bindValue(inner, child, layer, texts, [...path, name]);
@@ -186,7 +227,9 @@ export class ConfigBinder {
     if (text === undefined && typeof parsed !== "string" && !isInexactInteger(parsed)) return parsed;
     const id = JSON.stringify([layer, node.path, parsed]);
     if (!this.#choices.has(id)) {
-      const readings = yield* node.select(readingsOf(parsed, text, this.#states[layer]!.isDocument));
+      const { isDocument, variables } = this.#states[layer]!;
+      const keepsQuotes = variables !== undefined && text?.includes('"') && areQuotesData(parsed, node);
+      const readings = yield* node.select(keepsQuotes ? [text, parsed] : readingsOf(parsed, text, isDocument));
       this.#choices.set(id, { id, readings, index: 0 });
     }
     const choice = this.#choices.get(id)!;
@@ -200,7 +243,7 @@ export class ConfigBinder {
    * left to try.
    */
   #advance(issues: readonly SourceProblem[]): boolean {
-    const blamed = new Set(issues.map(({ path }) => path.reduce((node, name) => node.child(name), this.#root)));
+    const blamed = new Set(issues.map(({ path }) => this.#root.descendant(path)));
     const nodes = [...blamed].flatMap(({ lineage }) =>
       lineage.filter((node) => blamed.has(node) || node.shape.isUnion || node.shape.preprocessor),
     );
@@ -221,6 +264,16 @@ export class ConfigBinder {
     }
     return changed.size > 0;
   }
+}
+
+/**
+ * Whether the quotes around the value of a variable belong to it. A shell or a `.env` file has already removed its own, so
+ * they are syntax only where they select a string, as `"1"` does for `string | number`.
+ */
+function areQuotesData(unquoted: unknown, { shape }: SchemaNode): boolean {
+  if (typeof unquoted !== "string") return false;
+  const other = parseValue(unquoted);
+  return typeof other === "string" || (shape.isTyped && !shape.branches.some((schema) => fits(other, schema)));
 }
 
 /** Whether a scalar has the one type that the schema allows, and no other reading of that type. That is the usual case. */

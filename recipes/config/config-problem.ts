@@ -2,7 +2,7 @@
 // description therefore holds no value and no message, and no name that is part of a value.
 
 import { isDeepStrictEqual } from "node:util";
-import { type ConfigSourceState, lacksRequired, type Slot } from "./config-sources.ts";
+import type { ConfigSourceState, Slot } from "./config-sources.ts";
 import {
   type ConfigTree,
   differingPaths,
@@ -49,6 +49,8 @@ export interface ValidationContext {
   readonly secrets: PathPatterns;
   /** Returns a state's values under the names and readings of the validation. */
   readonly treeOf: (state: ConfigSourceState | undefined) => ConfigTree;
+  /** Whether a state has no setting that the schema reads. */
+  readonly isEmpty: (state: ConfigSourceState) => boolean;
 }
 
 /** Returns where to correct the newest states, whose validation or `apply` has just failed for the settings at `paths`. */
@@ -57,7 +59,9 @@ export function locateFailure(
   paths: readonly Path[],
   context: ValidationContext,
 ): readonly SettingLocation[] {
-  const unusable = slots.find(({ source, state }) => state && (state.problems[0] ?? lacksRequired(source, state)));
+  const unusable = slots.find(
+    ({ source, state }) => state && (state.problems[0] ?? (source.required && context.isEmpty(state))),
+  );
   const rejected =
     unusable?.state?.problems.map(({ path }) => locateSetting(unusable, path, context, { isMalformed: true })) ??
     paths.map((path) => locateSetting(responsibleSlot(slots, path, context), path, context));

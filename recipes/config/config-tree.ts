@@ -2,6 +2,7 @@
 import { unescape as percentDecode } from "node:querystring";
 import { inspect, isDeepStrictEqual } from "node:util";
 import { anyName, type Path, type Pattern, parseStoredPattern, pathText } from "./config-path.ts";
+import { depthProblem, maxDocumentDepth, maxSettings, settingsProblem } from "./document-limits.ts";
 
 export { type Path, pathText };
 
@@ -95,6 +96,24 @@ export function withValueAt<T>(value: T, [name, ...rest]: Path, inner: unknown):
 export const exceedsDepth = (value: unknown, maxDepth: number): boolean =>
   (isTree(value) || Array.isArray(value)) &&
   (maxDepth <= 0 || Object.values(value).some((inner) => exceedsDepth(inner, maxDepth - 1)));
+
+/** Describes the limit of a source that `tree` exceeds, if any. It stops there, so shared parts and cycles cost no more. */
+export function describeExcess(tree: unknown): string | undefined {
+  let count = 0;
+  const visit = (value: unknown, depth: number): string | undefined => {
+    if (!isTree(value) && !Array.isArray(value)) return undefined;
+    if (depth === maxDocumentDepth) return depthProblem;
+    const children: readonly unknown[] = Array.isArray(value) ? value : Object.values(value);
+    count += children.length;
+    if (count > maxSettings) return settingsProblem;
+    for (const child of children) {
+      const excess = visit(child, depth + 1);
+      if (excess !== undefined) return excess;
+    }
+    return undefined;
+  };
+  return visit(tree, 0);
+}
 
 /** Returns the paths of the outermost values below `value` that satisfy `isMatch`. */
 export function findPaths(value: unknown, isMatch: (value: unknown, path: Path) => boolean, at: Path = []): Path[] {

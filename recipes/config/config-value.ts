@@ -2,9 +2,18 @@
 import { isTooDeep } from "../../sdk/internal/json-fields.ts";
 import { reasonOf } from "../errors.ts";
 import { ConfigError } from "./config-error.ts";
-import { type ConfigTree, findPaths, isTree, type Path, pathId, pathText, valueAt } from "./config-tree.ts";
+import {
+  type ConfigTree,
+  describeExcess,
+  findPaths,
+  isTree,
+  type Path,
+  pathId,
+  pathText,
+  valueAt,
+} from "./config-tree.ts";
 import { describeDuplicateKey, describeEnvFile, describeJsonError, describeYamlMistake } from "./document-errors.ts";
-import { depthProblem, maxDocumentDepth } from "./document-limits.ts";
+import { countJsonValues, depthProblem, maxDocumentDepth, maxSettings, settingsProblem } from "./document-limits.ts";
 
 /**
  * The other reading of values that were parsed from text, by `pathId`. Text does not say whether `483920` is a number
@@ -119,6 +128,8 @@ async function readDocument(source: string): Promise<ReadDocument> {
   // Malformed JSON is often valid YAML with another meaning, so it is never parsed as YAML.
   const { typed, literal } = isJsonLike(text) ? readJson(text) : await readYaml(text);
   if (!isTree(typed)) throw invalidDocument("the document has no keys at its top level");
+  const excess = describeExcess(typed);
+  if (excess !== undefined) throw excessiveDocument(excess);
   const paths = findPaths(literal, (inner, path) => typeof inner === "string" && inner !== valueAt(typed, path));
   const scalars = paths.map((path) => ({ path, text: valueAt(literal, path) as string, value: valueAt(typed, path) }));
   return { tree: typed, scalars };
@@ -143,6 +154,7 @@ const serializedFloat = /^-?(\d{1,15}\.0|\d(\.\d{1,16})?(e[+-]|E[+-]?)\d+)$/;
 
 function readJson(text: string): Readings {
   if (isTooDeep(text, maxDocumentDepth)) throw excessiveDocument(depthProblem);
+  if (countJsonValues(text) > maxSettings) throw excessiveDocument(settingsProblem);
   const typed = parseValue(text);
   if (!isTree(typed)) throw invalidDocument(describeJsonError(text));
   const duplicate = describeDuplicateKey(text);
@@ -154,7 +166,7 @@ function readJson(text: string): Readings {
 
 async function readYaml(text: string): Promise<Readings> {
   const yaml = await import("./yaml.ts");
-  const parsed = yaml.parseYaml(text);
+  const parsed = yaml.parseYaml(text, { isConfig: true });
   if ("problem" in parsed) throw (parsed.isExcess ? excessiveDocument : invalidDocument)(parsed.problem);
   const { document } = parsed;
   const isInBraces = yaml.isMap(document.contents) && document.contents.flow === true;
@@ -185,8 +197,8 @@ async function readYaml(text: string): Promise<Readings> {
   }
 }
 
-/** Whether a program that receives the value as text would not get what was written. */
-const isLossy = ({ text, value }: Scalar): boolean => String(value) !== text && text !== "~";
+/** Whether a number has lost the text that it was written as. YAML 1.2 leaves no doubt about `True` or `NULL`. */
+const isLossy = ({ text, value }: Scalar): boolean => typeof value === "number" && String(value) !== text;
 
 /**
  * Parses a document for a schema. A number that would lose its text, such as `1.10` or `0x1F`, is a string unless the
@@ -198,7 +210,7 @@ export async function parseDocument(source: string): Promise<ParsedDocument> {
   for (const scalar of scalars) {
     // Tools write null for a setting that is not set, so it must not become the string "null".
     if (scalar.value === null) continue;
-    const isText = typeof scalar.value === "number" && isLossy(scalar);
+    const isText = isLossy(scalar);
     if (isText) Reflect.set(valueAt(tree, scalar.path.slice(0, -1)) as object, scalar.path.at(-1)!, scalar.text);
     texts[pathId(scalar.path)] = isText ? String(scalar.value) : scalar.text;
   }
@@ -218,7 +230,7 @@ const maxListedScalars = 20;
 
 /**
  * Parses a JSON object or a YAML mapping, to publish it. Integers whose digits a `number` would change are kept as
- * strings. Any other unquoted value that would lose its text, such as `1.10`, `000415` or `0x1F`, is rejected: only
+ * strings. Any other unquoted number that would lose its text, such as `1.10`, `000415` or `0x1F`, is rejected: only
  * its author knows whether it is a string.
  *
  * @throws {ConfigError} `CONFIG_INVALID` for such a value, for a duplicate key and for any other text. The message does
@@ -226,15 +238,11 @@ const maxListedScalars = 20;
  */
 export async function parseConfigDocument(text: string): Promise<ConfigTree> {
   const { tree, scalars } = await readDocument(text);
-  const issues = scalars.filter(isLossy).map(({ path, value }) => {
-    // The value may be a secret, so the message shows an example instead.
-    const [reading, form] =
-      typeof value === "number"
-        ? ["a number and change, as 007 becomes 7", "the number in its shortest decimal form"]
-        : [value === null ? "null" : "a boolean", "true, false or null"];
-    const message = `the unquoted value would be read as ${reading}; quote it to keep it as a string, or write ${form}`;
-    return { path: pathText(path), message };
-  });
+  // The value may be a secret, so the message shows an example instead.
+  const message =
+    "the unquoted value would be read as a number and change, as 007 becomes 7; " +
+    "quote it to keep it as a string, or write the number in its shortest decimal form";
+  const issues = scalars.filter(isLossy).map(({ path }) => ({ path: pathText(path), message }));
   if (issues.length > 0) throw ConfigError.of(issues.slice(0, maxListedScalars));
   return tree;
 }

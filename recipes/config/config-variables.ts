@@ -1,5 +1,5 @@
 // The names of environment variables, for `envSource` and `quorate config exec`.
-import { variableText } from "../../sdk/internal/value-syntax.ts";
+import { InvalidArgumentError } from "../../sdk/index.ts";
 import type { Path } from "./config-tree.ts";
 
 export interface Variable {
@@ -8,10 +8,13 @@ export interface Variable {
   /** The path if neither the schema nor another source spells it differently. */
   readonly path: Path;
   readonly text: string;
-  /** Set by Kubernetes for a Service, so it is a setting only if the schema declares it. */
+  /** Set by Kubernetes for a Service, or not a file but a subdirectory, so it is a setting only if the schema declares it. */
   readonly isInjected: boolean;
   /** Whether it is from a file of the application. The environment also has the variables of other programs. */
   readonly isFromFile: boolean;
+  /** Why `text` cannot be used. It is an error only if the schema reads the variable. */
+  readonly problem: string | undefined;
+  readonly inexactNames: VariableOptions["inexactNames"];
 }
 
 /** Removes what a variable's name cannot express: case and punctuation. */
@@ -30,6 +33,19 @@ function toVariablePart(name: string): string {
 /** `timeoutMs` becomes `TIMEOUT_MS`. A name such as `AcmeCorp` keeps its case, which could not be restored. */
 export const variableName = (prefix: string, path: Path): string => prefix + path.map(toVariablePart).join("__");
 
+/** Returns a name in the style of `variable` that sets `path`. */
+export function spellingOf({ name, prefix }: Variable, path: Path): string {
+  const isLowerCase = !/\p{Lu}/u.test(name.slice(prefix.length));
+  const parts = path.map((segment) => {
+    const usual = toVariablePart(segment);
+    // The usual form loses the letters outside ASCII, and may have a separator of its own.
+    const isReadBack = fold(usual) === fold(segment) && !/^_|__|_$/.test(usual);
+    const part = isReadBack ? usual : (segment.match(/[\p{L}\p{N}]+/gu) ?? [segment]).join("_");
+    return isLowerCase ? part.toLowerCase() : part;
+  });
+  return prefix + parts.join("__");
+}
+
 /** The form of `SHOP_PORT`, which Kubernetes sets for a Service named `shop`. */
 export const isServiceLink = (text = ""): boolean => /^(tcp|udp|sctp):\/\/[\da-f.:[\]]+:\d+$/.test(text);
 
@@ -38,34 +54,39 @@ const serviceOf = (name: string) => /^(.+)_(SERVICE_(HOST|PORT\w*)|PORT_\d+_(TCP
 
 export interface VariableOptions {
   readonly prefix: string;
-  readonly allowBlank?: boolean | undefined;
+  readonly inexactNames?: "accept" | "ignore" | undefined;
   readonly isFromFile?: boolean;
 }
 
+export function checkInexactNames(value: unknown): void {
+  if (value === undefined || value === "accept" || value === "ignore") return;
+  throw new InvalidArgumentError('invalid inexactNames: expected "accept" or "ignore"');
+}
+
+export interface Assignment extends Partial<Pick<Variable, "problem" | "isInjected">> {
+  readonly text: string;
+}
+
+/** The variables that are set, by name. */
+export type Assignments = ReadonlyMap<string, Assignment>;
+
 /** Returns the variables with the prefix, without the links of Kubernetes Services. */
 export function readVariables(
-  all: { readonly [name: string]: string | undefined },
-  { prefix, allowBlank = false, isFromFile = false }: VariableOptions,
+  all: Assignments,
+  { prefix, inexactNames, isFromFile = false }: VariableOptions,
 ): Variable[] {
-  const isSet = (text: string | undefined) => text !== undefined && (allowBlank || text.trim() !== "");
-  const names = Object.keys(all).filter((name) => name.startsWith(prefix) && isSet(all[name]));
-  const isLink = (name: string) => isServiceLink(all[name]) && `${linkedService(name)}_SERVICE_HOST` in all;
+  const names = [...all.keys()].filter((name) => name.startsWith(prefix));
+  const isLink = (name: string) => isServiceLink(all.get(name)!.text) && all.has(`${linkedService(name)}_SERVICE_HOST`);
   const services = new Set(names.filter(isLink).map(linkedService));
   // Without a prefix, there are variables such as `__CFBundleIdentifier`, and `http_proxy` beside `HTTP_PROXY`.
-  const isAlias = (name: string) => name !== name.toUpperCase() && names.includes(name.toUpperCase());
+  const isAlias = (name: string) => name !== name.toUpperCase() && all.has(name.toUpperCase());
   const isUnrelated = (name: string) =>
     prefix === "" && !isFromFile && (name.split("__").includes("") || isAlias(name));
   const settings = names.filter((name) => !isLink(name) && !isUnrelated(name));
   return settings.sort().map((name) => {
     const parts = name.slice(prefix.length).split("__");
     const path = parts.map((part) => (isMixedCase(part) ? part : toCamelCase(part)));
-    return {
-      name,
-      prefix,
-      path,
-      text: variableText(all[name]) ?? "",
-      isInjected: services.has(serviceOf(name)),
-      isFromFile,
-    };
+    const { text, problem, isInjected = services.has(serviceOf(name)) } = all.get(name)!;
+    return { name, prefix, path, text, isInjected, isFromFile, problem, inexactNames };
   });
 }

@@ -530,7 +530,8 @@ export class Config<T>
       const differences = paths.map((path) => differenceAt(path, previous, next, this.#secrets));
       this.#notify(replaced, { ...originOf(cause), differences });
     }
-    if (this.#options.lastGood !== undefined) await this.#sources.saveLastGood();
+    if (this.#options.lastGood !== undefined)
+      await this.#sources.saveLastGood((state) => this.#validator.isEmpty(state));
     return undefined;
   }
 

@@ -57,7 +57,7 @@ export function describeDuplicateKey(text: string): string | undefined {
 function firstAssignmentLine(text: string): number | undefined {
   const lines = text.split(/\r\n?|\n/);
   const first = lines.findIndex((line) => !/^\s*(#|$)/.test(line));
-  return /^\s*(export\s+)?[A-Za-z_][\w.-]*\s*=/.test(lines[first] ?? "") ? first + 1 : undefined;
+  return /^\s*(export\s+)?\d*[A-Za-z_][\w.-]*\s*=/.test(lines[first] ?? "") ? first + 1 : undefined;
 }
 
 /** Whether a text starts like a `.env` file. No document may start like that. */

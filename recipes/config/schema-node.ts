@@ -18,12 +18,15 @@ async function outputOf(preprocess: Preprocessor, input: unknown): Promise<unkno
   }
 }
 
+/** The longest name of a setting that is looked for inside another name. */
+const maxNameLength = 100;
+
 /** One path of a configuration, during one binding. Most are leaves, so each part is created on first use. */
 export class SchemaNode {
   readonly shape: SchemaShape;
   readonly depth: number;
-  readonly #parent: SchemaNode | undefined;
-  readonly #name: string;
+  readonly parent: SchemaNode | undefined;
+  readonly name: string;
   #path: Path | undefined;
   #declared: Names;
   #supplied: Names | undefined;
@@ -36,20 +39,22 @@ export class SchemaNode {
   constructor(shape: SchemaShape, parent?: SchemaNode, name = "") {
     this.shape = shape;
     this.depth = parent === undefined ? 0 : parent.depth + 1;
-    this.#parent = parent;
-    this.#name = name;
+    this.parent = parent;
+    this.name = name;
     this.#declared = shape.names;
     this.#selected = shape.branches;
   }
 
   get path(): Path {
-    this.#path ??= this.#parent === undefined ? [] : [...this.#parent.path, this.#name];
+    this.#path ??= this.parent === undefined ? [] : [...this.parent.path, this.name];
     return this.#path;
   }
 
   /** The nodes from the root to this one. */
   get lineage(): readonly SchemaNode[] {
-    return [...(this.#parent?.lineage ?? []), this];
+    const nodes: SchemaNode[] = [];
+    for (let node: SchemaNode | undefined = this; node !== undefined; node = node.parent) nodes.push(node);
+    return nodes.reverse();
   }
 
   /** The properties in the JSON Schema, and the names that the validator has read. */
@@ -159,6 +164,50 @@ export class SchemaNode {
     return (
       this.shape.branches.some(({ properties }) => properties) && !this.lineage.some((node) => node.shape.preprocessor)
     );
+  }
+
+  /** Returns the node at `path` below this one. */
+  descendant(path: Path): SchemaNode {
+    return path.reduce<SchemaNode>((node, name) => node.child(name), this);
+  }
+
+  /** Whether the schema {@link ignores} this name or one above it. */
+  isIgnored(output: unknown): boolean {
+    return this.lineage.some((node) => node.parent?.ignores(node.name, output));
+  }
+
+  /**
+   * Returns the settings whose paths differ from this one only in their separators, as `db.host` and `dbHost` do. There
+   * are none if this path is a setting itself.
+   */
+  respellings(): readonly SchemaNode[] {
+    const [root, ...nodes] = this.lineage;
+    if (nodes.every((node) => node.parent!.hasSetting(node.name))) return [];
+    const names = nodes.map((node) => fold(node.name));
+    // The search starts at every level, because a path may lead through a new key of a map.
+    const found = [root!, ...nodes.slice(0, -1)].flatMap((node, depth) =>
+      node.settingsSpelled(names.slice(depth).join("")),
+    );
+    return [...new Set(found)].filter((node) => node !== this);
+  }
+
+  /** Whether `name` is declared, or is a key that another source has and the schema may use. */
+  hasSetting(name: string): boolean {
+    return this.#declared.has(name) || (this.#supplied?.has(name) === true && !this.ignores(name, undefined));
+  }
+
+  /** Returns the settings below this node whose names, when folded and joined, are `letters`. */
+  settingsSpelled(letters: string): SchemaNode[] {
+    if (this.#declared.size === 0 && this.#supplied === undefined) return [];
+    const found: SchemaNode[] = [];
+    for (let length = 1; length <= Math.min(letters.length, maxNameLength); length++) {
+      for (const name of this.matching(letters.slice(0, length)) ?? []) {
+        if (!this.hasSetting(name)) continue;
+        const child = this.child(name);
+        found.push(...(length === letters.length ? [child] : child.settingsSpelled(letters.slice(length))));
+      }
+    }
+    return found;
   }
 
   /** Returns the declared path that `name` probably means. It may be several names with the wrong separator. */

@@ -11,7 +11,6 @@ import { groupSources } from "./cluster-source.ts";
 import { ConfigError, type ConfigFallback } from "./config-error.ts";
 import {
   type ConfigSourceState,
-  hasSettings,
   type LiveFeed,
   lacksRequired,
   type Slot,
@@ -359,14 +358,14 @@ export class SourceSet {
   }
 
   /** Saves the states in effect, unless one of them lacks the cluster's values. */
-  async saveLastGood(): Promise<void> {
+  async saveLastGood(isEmpty: (state: ConfigSourceState) => boolean): Promise<void> {
     if (this.#lastGood === undefined || !this.slots.every(isFromSource)) return;
     const sources: SavedSource[] = [];
     for (const { source, inEffect } of this.slots) {
       if (source.kind === "static") continue;
       // A state with a fallback is not saved: it may have been withdrawn by the time the file is used.
       const state = inEffect!.fallback ?? inEffect!;
-      if (lacksRequired(source, state)) return;
+      if (source.required && isEmpty(state)) return;
       const { cached, tree, texts, isDocument, revision } = state;
       sources.push({
         name: source.name,
@@ -379,8 +378,8 @@ export class SourceSet {
     }
     // Sources that may be empty record that their own settings were deleted, which would otherwise return in an outage.
     // They never replace the settings of other sources, as they would after a mistyped name.
-    const isEmpty = this.slots.every(({ source, inEffect }) => source.kind === "static" || !hasSettings(inEffect!));
-    if (isEmpty && this.#isLastGoodForeign) return;
+    const areAllEmpty = this.slots.every(({ source, inEffect }) => source.kind === "static" || isEmpty(inEffect!));
+    if (areAllEmpty && this.#isLastGoodForeign) return;
     try {
       await saveLastGood(this.#lastGood, sources);
       this.#isLastGoodForeign = false;

@@ -1,7 +1,7 @@
 // Reads and writes YAML for the recipes and the tools. Import it on demand: the `yaml` package is slow to load.
 import { CST, Document, isAlias, isMap, isPair, isScalar, Lexer, Parser, parseDocument, visit } from "yaml";
 import { describeYamlError } from "./document-errors.ts";
-import { depthProblem, maxDocumentDepth, maxYamlBytes } from "./document-limits.ts";
+import { depthProblem, maxDocumentDepth, maxSettings, maxYamlBytes, settingsProblem } from "./document-limits.ts";
 
 export { type Document, isAlias, isMap, isScalar, isSeq, type Scalar, visit, type YAMLMap } from "yaml";
 
@@ -9,6 +9,8 @@ export interface YamlOptions {
   /** `failsafe` reads every scalar as a string. Default: `core`. */
   readonly schema?: "core" | "failsafe";
   readonly maxBytes?: number;
+  /** Whether the text is a configuration, so that parsing can stop once it certainly has too many settings. */
+  readonly isConfig?: boolean;
   readonly intAsBigInt?: boolean;
   /** The errors and warnings of the `yaml` package that the caller resolves itself. */
   readonly tolerated?: readonly ("DUPLICATE_KEY" | "MULTIPLE_DOCS" | "TAG_RESOLVE_FAILED" | "NON_STRING_KEY")[];
@@ -22,8 +24,8 @@ export type ParsedYaml =
 export function parseYaml(source: string, options: YamlOptions = {}): ParsedYaml {
   // YAML ends a line at a lone CR, but the package continues a comment there. All offsets stay the same.
   const text = source.replace(/\r(?!\n)/g, "\n");
-  const { maxBytes = maxYamlBytes, tolerated = [], ...reading } = options;
-  const excess = describeExcess(text, maxBytes);
+  const { maxBytes = maxYamlBytes, isConfig = false, tolerated = [], ...reading } = options;
+  const excess = describeExcess(text, maxBytes, isConfig);
   if (excess !== undefined) return { problem: excess, isExcess: true };
   // These two take quadratic time. Duplicate keys are found below.
   const linear = { uniqueKeys: false, prettyErrors: false };
@@ -76,16 +78,19 @@ const maxAliases = 1000;
  * Describes the limit that `text` exceeds, if any. The package's composer is recursive, and V8 can abort the process if the
  * stack overflows inside it. So a text is first checked with the package's parser, which keeps an explicit stack.
  */
-function describeExcess(text: string, maxBytes: number): string | undefined {
+function describeExcess(text: string, maxBytes: number, isConfig: boolean): string | undefined {
   if (Buffer.byteLength(text) > maxBytes) return `it has more than ${maxBytes} bytes of YAML`;
   const parser = new Parser();
-  let [aliases, isInScalar] = [0, false];
+  let [aliases, entries, commas, isInScalar] = [0, 0, 0, false];
   for (const lexeme of new Lexer().lex(text)) {
     Array.from(parser.next(lexeme));
     // Besides the open collections, the stack holds the document and at most one scalar.
     if (parser.stack.length > maxDocumentDepth + 2) return depthProblem;
     if (!isInScalar && lexeme.startsWith("*") && ++aliases > maxAliases)
       return `it has more than ${maxAliases} aliases`;
+    if (!isInScalar && (lexeme === ":" || lexeme === "-")) entries++;
+    if (!isInScalar && lexeme === ",") commas++;
+    if (isConfig && Math.max(entries, commas) > maxSettings) return settingsProblem;
     isInScalar = lexeme === CST.SCALAR;
   }
   return undefined;

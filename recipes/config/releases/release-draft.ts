@@ -8,9 +8,9 @@ import { patternAsPath } from "../../config/config-path.ts";
 import { hasValue, type SourceProblem } from "../../config/config-sources.ts";
 import {
   type ConfigTree,
+  describeExcess,
   differenceAt,
   differingPaths,
-  exceedsDepth,
   findPaths,
   isReserved,
   isTree,
@@ -22,7 +22,6 @@ import {
   valueAt,
   withValueAt,
 } from "../../config/config-tree.ts";
-import { depthProblem, maxDocumentDepth } from "../../config/document-limits.ts";
 import {
   findMoved,
   forget,
@@ -76,7 +75,8 @@ export const issueOf = ({ path, message }: SourceProblem): ConfigIssue => ({ pat
 /** Returns a copy of `values`, and rejects anything that JSON would change. */
 export function copyValues(values: ConfigTree): ConfigTree {
   if (!isTree(values)) throw new InvalidArgumentError("invalid values: expected a plain object");
-  if (exceedsDepth(values, maxDocumentDepth)) throw new InvalidArgumentError(`invalid values: ${depthProblem}`);
+  const excess = describeExcess(values);
+  if (excess !== undefined) throw new InvalidArgumentError(`invalid values: ${excess}`);
   const [reserved] = findPaths(values, (_, path) => isReserved(path.at(-1)!));
   if (reserved !== undefined) {
     throw new InvalidArgumentError(`invalid value at ${pathText(reserved)}: the name is reserved; rename the key`);

@@ -73,7 +73,7 @@ const loaded = (pattern) => Object.keys(require.cache).filter((file) => pattern.
   const client = await connect(process.env[${JSON.stringify(endpointVariable)}]);
   await new Mutex(client, "deferred").runExclusive(() => undefined);
   await client.close();
-  assert.deepEqual(loaded(/quorate-client.lib-|croner|nice-grpc.lib.server/), []);
+  assert.deepEqual(loaded(/quorate-client.lib-|croner|dotenv-expand|nice-grpc.lib.server/), []);
   require("node:fs").writeFileSync("deferred.yaml", "port: 80");
   const schema = { "~standard": { version: 1, vendor: "test", validate: (value) => ({ value }) } };
   const config = await loadConfig({ schema, sources: [fileSource("deferred.yaml")] });
@@ -148,7 +148,13 @@ test("errors keep their code when nice-grpc uses the application's copy of grpc-
 
 test("the client package has only the expected dependencies and no install scripts", () => {
   const client = JSON.parse(readFileSync(join(clientPackage, "package.json"), "utf8"));
-  assert.deepEqual(Object.keys(client.dependencies), ["@grpc/grpc-js", "croner", "nice-grpc", "nice-grpc-common"]);
+  assert.deepEqual(Object.keys(client.dependencies), [
+    "@grpc/grpc-js",
+    "croner",
+    "dotenv-expand",
+    "nice-grpc",
+    "nice-grpc-common",
+  ]);
   assert.deepEqual(Object.keys(client.peerDependencies), ["@nestjs/common", "@nestjs/core", "fastify"]);
   assert.equal(client.scripts, undefined);
 });

@@ -245,7 +245,7 @@ test("a secret that the schema passes on is masked, although it is misspelled or
     z.looseObject({ db: z.looseObject({ secret_key: z.string().optional() }).optional() }),
     z.union(zodBranches),
   ]) {
-    for (const name of ["X_DB__SECRET_KEY", "X_DB_SECRET_KEY", "X_DB__SECRT_KEY"]) {
+    for (const name of ["X_DB__SECRET_KEY", "X_DB_SECRT_KEY", "X_DB__SECRT_KEY"]) {
       const sources = [envSource({ prefix: "X_", variables: { X_KIND: "a", [name]: "hunter2" } })];
       await using config = await loadConfig({ schema, sources, secrets: ["db.secret_key"], logger: silent });
       assert.match(JSON.stringify(config), /\*\*\*/);
@@ -389,7 +389,7 @@ test("an unread name is reported with the nearest one, also if the validation fa
   for (const [state, message] of [
     [keys({ "http/timeoutMS": "1" }), /http\.timeoutMS: .*did you mean http\.timeoutMs\?/],
     [keys({ "http.timeoutMs": "1" }), /"http\.timeoutMs": .*did you mean http\.timeoutMs\?/],
-    [env({ SHOP_HTTP_TIMEOUT_MS: "1" }), /did you mean SHOP_HTTP__TIMEOUT_MS\? .*SHOP_HTTP_TIMEOUT_MS/],
+    [env({ SHOP_HTTP_TIMEUOT_MS: "1" }), /did you mean SHOP_HTTP__TIMEOUT_MS\? .*SHOP_HTTP_TIMEUOT_MS/],
   ] as const) {
     assert.match((await load(schema, keys({ "http/timeoutMs": "2" }), state)).warnings.join(), message);
     await assert.rejects(load(schema, state), message);

@@ -70,15 +70,17 @@ const lossyNumbers = ["000415", "1.10", "1234e56", "0x1F", "0o17", "+4930", ".5"
 
 test("a document to publish is rejected if a value would lose its text", async () => {
   const documents = [
-    ...[...lossyNumbers, "1.0", "True", "NULL"].map((text) => `a:\n  - ${text}`),
+    ...[...lossyNumbers, "1.0"].map((text) => `a:\n  - ${text}`),
     ...["1.10", "1234e56", "3.14159265358979323846"].map((text) => `{"a": [${text}]}`),
   ];
   for (const text of documents) {
     // The value may be a secret, so the only digits are those of the example.
-    const message =
-      /^a\.0: the unquoted value would be read as (a number and change, as 007 becomes 7|a boolean|null); quote it\D*$/;
+    const message = /^a\.0: the unquoted value would be read as a number and change, as 007 becomes 7; quote it\D*$/;
     await assert.rejects(parseConfigDocument(text), { message }, text);
   }
+  assert.deepEqual(await parseConfigDocument("a: [True, FALSE, Null, 'True', yes]"), {
+    a: [true, false, null, "True", "yes"],
+  });
   const id = "9223372036854775808";
   const yaml = `base: &base { id: &id ${id} }\n007: { <<: *base, 1.10: *id }\nrest: [1.5, -3, "1.10", !!float 1.10, ~, true]`;
   assert.deepEqual(await parseConfigDocument(yaml), {

@@ -5,7 +5,6 @@ import { join } from "node:path";
 import { type TestContext, test } from "node:test";
 import { z } from "zod";
 import { parseConfigDocument } from "../../../recipes/config/config-value.ts";
-import { parseEnvFile } from "../../../recipes/config/env-file.ts";
 import { formatYaml } from "../../../recipes/config/yaml.ts";
 import { type ConfigSource, envSource, fileSource, loadConfig } from "../../../recipes/index.ts";
 import { byteStringFrom } from "../../../server/lib/byte-string.ts";
@@ -61,50 +60,6 @@ test("a file is refused for the mistakes that publishing refuses", async (t) => 
   }
 });
 
-test("a line of a .env file has the value on which its readers agree, or is refused", () => {
-  for (const [written, value] of [
-    ["a=b: c", "a=b: c"],
-    ["'pa$$word'", "pa$$word"],
-    ["5$", "5$"],
-    ["C:\\new", "C:\\new"],
-    [" # comment", ""],
-    [`' a#\\n"\${B}'`, ` a#\\n"\${B}`],
-    ['"a\\nb\r\nc"', "a\nb\nc"],
-    ['{"a":1}', '{"a":1}'],
-  ]) {
-    assert.deepEqual(parseEnvFile(`A=${written}\nB=1`), { A: value, B: "1" });
-  }
-  for (const line of [
-    "A=#x7Kq",
-    "A= #x7Kq",
-    "A=$x7Kq",
-    "export A=x7Kq C=1",
-    "A=x7Kq#1",
-    'A="x7Kq',
-    'A="x7Kq\\"b"',
-    "A='x7Kq'b",
-    `A=\${x7Kq}`,
-    "x7Kq",
-    "[x7Kq]",
-    "B=x7Kq",
-  ]) {
-    assert.throws(
-      () => parseEnvFile(`B=1\n${line}\n`),
-      ({ message }: Error) => message.startsWith("line 2: ") && !message.includes("x7Kq"),
-      line,
-    );
-  }
-});
-
-test("a name in a file that the schema does not read is reported, and one that is set twice is refused", async (t) => {
-  const warnings = t.mock.method(process, "emitWarning", () => undefined);
-  const defaults = z.object({ port: z.number().default(1) });
-  await using _ = await loadConfig({ schema: defaults, sources: [fileSource(fileWith(t, "PROT=2\n"))] });
-  assert.match(warnings.mock.calls.map((call) => String(call.arguments[0])).join(), /does not read.*variable PROT/);
-  const twice = fileSource(fileWith(t, "PORT=2\nport=3\n"));
-  await assert.rejects(loadConfig({ schema: defaults, sources: [twice] }), /conflicts with/);
-});
-
 test("a directory has one file for each setting, also as Kubernetes mounts it", async (t) => {
   const [mount, version] = [tempDir(t), "..2027_01_01"];
   const files = { app_db__password: "pä ss#1\r\n", "app_db__pool-size": "5\n", app_debug: "no", keystore: "\0" };
@@ -118,7 +73,8 @@ test("a directory has one file for each setting, also as Kubernetes mounts it", 
   for (const dir of [mount, join(mount, version)])
     assert.deepEqual(await valuesOf(fileSource(dir, { prefix: "app_" })), expected);
   assert.match(String(warnings.mock.calls[0]?.arguments[0]), /ignoring "app_nested"/);
-  await assert.rejects(valuesOf(fileSource(mount)), /"keystore".*not UTF-8 text/);
+  const keystore = z.object({ keystore: z.string() });
+  await assert.rejects(loadConfig({ schema: keystore, sources: [fileSource(mount)] }), /not UTF-8 text.*keystore/);
   await assert.rejects(valuesOf(fileSource(tempDir(t))), /has no settings/);
 });
 
