@@ -11,7 +11,7 @@ type Value = Pick<EnvLine, "text" | "problem">;
 type Environment = { readonly [name: string]: string | undefined };
 
 /** A dollar sign that is escaped, starts a reference or stands alone; a brace; or a backslash. */
-const token = /\\\$|\$\$|\$([A-Za-z_]\w*)|\$\{([A-Za-z_]\w*)(\}|:?[-+?])|\$\{?|[{}\\]/g;
+const token = /\$?\\\$|\$\$|\$([A-Za-z_]\w*)|\$\{([A-Za-z_]\w*)(\}|:?[-+?])|\$\{?|[{}\\]/g;
 /** A text file has no NUL, so no value can contain a placeholder. */
 const placeholder = /\0(\d+)\0/g;
 
@@ -55,8 +55,8 @@ function expandValue(line: EnvLine, lookUp: (name: string) => Value | undefined)
         depth--;
         return written;
       }
-      // Compose and dotenv-expand disagree on a brace in a default, and on `\$` outside double quotes.
-      isMalformed ||= written === "${" || (written === "{" && depth > 0) || (written === "\\$" && line.quote !== '"');
+      // Compose and dotenv-expand disagree on a brace in a default, and on `\$` after a `$` or outside double quotes.
+      isMalformed ||= written === "${" || written === "$\\$" || (written === "{" && depth > 0) || (written === "\\$" && line.quote !== '"');
       return literal(written.at(-1)!);
     }
     // The library treats some names specially.

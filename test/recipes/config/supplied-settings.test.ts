@@ -114,10 +114,11 @@ function generateCase(random: Random, { naming }: Carrier, path: Path, other: En
   return { title, entries, choices: {}, expected };
 }
 
-async function outcomeOf(schema: StandardSchema, sources: readonly ConfigSource[], lastGood: string) {
+async function outcomeOf(schema: StandardSchema, createSources: () => Promise<ConfigSource[]>, lastGood: string) {
   const warnings: string[] = [];
   const logger = { ...silent, warn: (_: object, text: string) => void warnings.push(text) };
   try {
+    const sources = await createSources();
     await using config = await loadConfig({ schema, sources, lastGood, logger, timeout: "1m" });
     return { current: config.current, warnings };
   } catch (error) {
@@ -151,7 +152,7 @@ async function check(
     mkdirSync(place);
     const delivery = { entries: supplied, choices, foreign, client, endpoint: server.endpoint, key, dir: place };
     const lastGood = join(place, "last-good.json");
-    const outcome = await (async () => outcomeOf(schema, [defaults, await carrier.deliver(delivery)], lastGood))();
+    const outcome = await outcomeOf(schema, async () => [defaults, await carrier.deliver(delivery)], lastGood);
     return { ...outcome, isSaved: existsSync(lastGood) };
   };
   const outcome = await deliver(entries);
