@@ -56,7 +56,11 @@ function expandValue(line: EnvLine, lookUp: (name: string) => Value | undefined)
         return written;
       }
       // Compose and dotenv-expand disagree on a brace in a default, and on `\$` after a `$` or outside double quotes.
-      isMalformed ||= written === "${" || written === "$\\$" || (written === "{" && depth > 0) || (written === "\\$" && line.quote !== '"');
+      isMalformed ||=
+        written === "${" ||
+        written === "$\\$" ||
+        (written === "{" && depth > 0) ||
+        (written === "\\$" && line.quote !== '"');
       return literal(written.at(-1)!);
     }
     // The library treats some names specially.

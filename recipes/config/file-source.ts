@@ -22,7 +22,7 @@ import { readDirectory, readOneVersion, readText } from "./mounted-files.ts";
  * - A file has JSON, YAML, or `NAME=value` lines as in `.env`. One that is blank or has only comments is an empty source;
  *   see {@link ConfigSourceOptions.required}.
  * - A directory has one file for each setting, as Docker and Kubernetes mount secrets. Names that start with a dot are
- *   ignored, and so is the line break that ends a value of one line.
+ *   ignored, and so are the line break and the blank lines after a value of one line.
  *
  * The names and values of a `.env` file or a directory are converted like those of {@link envSource}. Only those that the
  * schema reads must be valid, but a line without a clear end is always an error. If a name is set twice, the last line wins.

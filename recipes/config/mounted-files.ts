@@ -82,7 +82,7 @@ export async function readDirectory(path: string, prefix: string): Promise<Direc
     });
     remainingBytes -= bytes.length;
     try {
-      entries.push({ name, text: decodeFile(bytes).replace(/^([^\r\n]*)(\r?\n|\r)$/, "$1") });
+      entries.push({ name, text: decodeFile(bytes).replace(/^([^\r\n]*)[\r\n]\s*$/, "$1") });
     } catch (error) {
       entries.push({ name, text: "", problem: reasonOf(error) });
     }

@@ -62,7 +62,7 @@ test("a file is refused for the mistakes that publishing refuses", async (t) => 
 
 test("a directory has one file for each setting, also as Kubernetes mounts it", async (t) => {
   const [mount, version] = [tempDir(t), "..2027_01_01"];
-  const files = { app_db__password: "pä ss#1\r\n", "app_db__pool-size": "5\n", app_debug: "no", keystore: "\0" };
+  const files = { app_db__password: "pä ss#1\r\n \r\n", "app_db__pool-size": "5\n", app_debug: "no", keystore: "\0" };
   mkdirSync(join(mount, version, "app_nested"), { recursive: true });
   symlinkSync(version, join(mount, "..data"));
   for (const [name, text] of Object.entries(files)) {
