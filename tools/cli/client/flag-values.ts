@@ -91,9 +91,10 @@ export class FlagValues {
     return value === undefined ? undefined : [value];
   }
 
-  /** Returns the flag's value; the last one if the flag is repeated. */
+  /** Returns the flag's value. Of a repeated flag, that is the last one, or all of them if it is a list. */
   string(name: string): string {
-    return this.#found(name)?.at(-1) ?? this.#flags.get(name)!.default;
+    const [flag, values] = [this.#flags.get(name)!, this.#found(name)];
+    return (flag.type === "list" ? values?.join() : values?.at(-1)) ?? flag.default;
   }
 
   boolean(name: string): boolean {

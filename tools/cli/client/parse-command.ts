@@ -3,6 +3,7 @@
 
 import type { Flag } from "../flag.ts";
 import { nearestName } from "../nearest-name.ts";
+import { areConflicting, repetitionInCommand } from "../repeated-flags.ts";
 import { type ArgumentError, type ParsedArguments, parseArguments } from "../yargs.ts";
 import { type CommandDescription, type CommandTable, loadCommands, nextWords } from "./command-description.ts";
 import { CommandError, exitStatus } from "./command-error.ts";
@@ -79,11 +80,31 @@ export async function parseCommand<Command extends CommandDescription>(
     const parsed = parseCommandArguments(args, flagsOf(command), words);
     if (parsed.given.get("help")?.at(-1) === "true") return { kind: "help", words };
     const dashAt = parsed.dashAt === undefined ? undefined : parsed.dashAt - words.length;
-    return { ...parsed, kind: "command", command, args: parsed.args.slice(words.length), dashAt };
+    const given = resolveRepeated(command, parsed.given, words);
+    return { ...parsed, kind: "command", command, given, args: parsed.args.slice(words.length), dashAt };
   }
   // The words name at most a group, such as `lease`. Report an invalid flag, or list the group's commands.
   parseCommandArguments(args, globalFlags, words);
   return { kind: "help", words };
+}
+
+/** Returns the values that count, so that no command has to handle a repeated flag. @throws UsageError */
+function resolveRepeated(
+  command: CommandDescription,
+  given: ParsedArguments["given"],
+  words: readonly string[],
+): ParsedArguments["given"] {
+  const resolved = new Map(given);
+  for (const flag of flagsOf(command)) {
+    const values = given.get(flag.name) ?? [];
+    const repetition = repetitionInCommand(command.name, flag, globalFlags.includes(flag));
+    // The values may be secrets.
+    if (repetition === "refuse" && areConflicting(flag, values))
+      throw new UsageError(`flag --${flag.name} takes one value, but is given different ones; keep one of them`, words);
+    // The overridden values of other types stay, because an invalid one is an error in etcdctl too.
+    if (repetition === "last" && flag.type === "list" && values.length > 1) resolved.set(flag.name, values.slice(-1));
+  }
+  return resolved;
 }
 
 /** Expands an abbreviated command word. @throws UsageError if it is unknown or ambiguous. */

@@ -36,18 +36,16 @@ const install: Command = {
   flags: [
     ...commonFlags,
     flag.duration("timeout", "Time to wait for the member to become ready", "2m"),
-    // The member's own parser validates the values.
+    // The member's own parser validates the values, and judges a repeated flag.
     ...serverFlags.map(({ name, type }) => ({
-      ...flag[type === "boolean" ? type : "string"](name, ""),
+      ...flag[type === "boolean" ? type : "list"](name, ""),
       isHidden: true,
     })),
   ],
   async run(context) {
     const { flags, io } = context;
     const command = memberCommandOf(context);
-    const given = serverFlags
-      .filter(({ name }) => flags.isGiven(name))
-      .map(({ name }) => `--${name}=${flags.string(name)}`);
+    const given = serverFlags.flatMap(({ name }) => flags.occurrences(name).map((value) => `--${name}=${value}`));
     const { planInstall } = await import("../install/plan.ts");
     const plan = await planInstall(command, given, io.environment);
     checkHost("install");

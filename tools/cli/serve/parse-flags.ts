@@ -1,20 +1,28 @@
 // Parses the server's command line in Go's flag syntax: `--name=value`, `--name value` or `-name value`. A boolean takes a
 // value only with `=`. Values are validated later, in settings-table.ts and resolve-config.ts.
 import { nearestName } from "../nearest-name.ts";
+import { areConflicting, repetitionInMember } from "../repeated-flags.ts";
 import { type ArgumentError, parseArguments } from "../yargs.ts";
 import { flagsByName } from "./flags-table.ts";
 import type { Problem, Setting, Settings } from "./setting.ts";
 
 export function parseFlags(commandLine: readonly string[]): Settings {
   const { given, args, errors } = parseArguments(commandLine, [...flagsByName.values()], "go");
-  const settings = [...given].flatMap(([name, values]) =>
-    values.map((text): Setting => ({ flag: flagsByName.get(name)!, text, source: "command line", label: `--${name}` })),
-  );
+  const settings: Setting[] = [];
+  const conflicts: Problem[] = [];
+  for (const [name, values] of given) {
+    const [flag, label] = [flagsByName.get(name)!, `--${name}`];
+    const repetition = repetitionInMember(flag);
+    if (repetition === "refuse" && areConflicting(flag, values))
+      conflicts.push({ label, found: "different values", expected: "one value", suggestion: `giving ${label} once` });
+    const texts = repetition === "collect" ? [values.filter((text) => text !== "").join()] : values;
+    settings.push(...texts.map((text): Setting => ({ flag, text, source: "command line", label })));
+  }
   // The value of a mistyped flag may be a password or a token, so it is not reported as an argument.
   const values = errors.flatMap(({ arg }) => (arg.includes("=") ? [] : [commandLine[commandLine.indexOf(arg) + 1]]));
   const unexpected = args.filter((arg) => !values.includes(arg));
   const problems = [...errors.map(invalidFlag), ...unexpected.map((arg) => unexpectedArgument(arg, commandLine))];
-  return { settings, problems, warnings: [] };
+  return { settings, problems: [...problems, ...conflicts], warnings: [] };
 }
 
 function invalidFlag({ kind, name }: ArgumentError): Problem {

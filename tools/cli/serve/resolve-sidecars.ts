@@ -49,9 +49,13 @@ function consoleOf(table: SettingsTable): Sidecar {
     !table.boolean("console-plaintext") &&
     !isLoopbackHost(readHostPort(table.string("console-addr"))?.host ?? "");
   const hosts = allowedHostsOf(table).filter((host) => host !== "*");
-  const flags = [...forward(table, "console", Object.values(consoleFlags)), `--allowed-hosts=${hosts.join()}`];
-  // The last value of a flag wins.
-  if (sharesCertificate) flags.push(...["cert-file", "key-file"].map((name) => `--${name}=${table.string(name)}`));
+  const shared: readonly Flag[] = sharesCertificate ? [consoleFlags.certFile, consoleFlags.keyFile] : [];
+  const own = Object.values(consoleFlags).filter((flag) => !shared.includes(flag));
+  const flags = [
+    ...forward(table, "console", own),
+    `--allowed-hosts=${hosts.join()}`,
+    ...shared.map(({ name }) => `--${name}=${table.string(name)}`),
+  ];
   return { name: "console", flags, listenerCount: 1 };
 }
 
