@@ -10,7 +10,10 @@ import { sharedState } from "./internal/copies.ts";
 import { checkOptions } from "./internal/options.ts";
 import { parseServicePrefix } from "./internal/service-prefix.ts";
 import { decodeFile } from "./internal/text.ts";
+import { checkNamespace } from "./keys/namespace.ts";
 import type { ClientOptions } from "./options.ts";
+
+export { checkNamespace };
 
 export type Environment = { readonly [name: string]: string | undefined };
 
@@ -197,17 +200,4 @@ export function endpointsIn(context: Context, endpoints: string | readonly strin
   const isTls = context.endpoints.some((url) => url.startsWith("https:"));
   const urls = urlsOf(endpoints, isTls);
   return urls.every((url) => context.endpoints.includes(url)) ? urls : undefined;
-}
-
-/**
- * Returns `namespace`. The slash is not added, because the client's `namespace` option uses the same text unchanged.
- *
- * @throws {InvalidArgumentError} Unless it is empty or ends with a slash: `prod` would contain the keys of `production`.
- */
-export function checkNamespace(namespace: string): string {
-  if (namespace === "" || namespace.endsWith("/")) return namespace;
-  throw new InvalidArgumentError(
-    `invalid namespace ${JSON.stringify(namespace)}: a namespace is a key prefix, so it must end with a slash; ` +
-      `use ${JSON.stringify(`${namespace}/`)}`,
-  );
 }

@@ -1,9 +1,10 @@
 // Reads connection settings from the environment variables of the command line client.
 
 import { listEndpoints } from "./connection/address.ts";
-import { type Context, checkNamespace, clusterSettings, endpointsIn, readContext, withContextPath } from "./context.ts";
+import { type Context, clusterSettings, endpointsIn, readContext, withContextPath } from "./context.ts";
 import { InvalidArgumentError } from "./errors.ts";
 import { variableText } from "./internal/value-syntax.ts";
+import { checkNamespace } from "./keys/namespace.ts";
 import type { ClientOptions, TlsOptions } from "./options.ts";
 
 /** Returns the value of `QUORATECTL_<name>` or `ETCDCTL_<name>`; `undefined` if both are unset or empty. */
@@ -22,6 +23,7 @@ type Read = (name: string) => string | undefined;
  * | `INSECURE_TRANSPORT` | `false` uses TLS for endpoints without a scheme, as any other TLS setting does. |
  * | `INSECURE_SKIP_TLS_VERIFY` | `true` accepts any server certificate: for tests only. |
  * | `NAMESPACE` | A prefix for all keys, which must end with a slash. It has only the prefix `QUORATECTL_`. |
+ * | `ALLOW_UNTERMINATED_NAMESPACE` | `true` accepts any namespace; see {@link ClientOptions.allowUnterminatedNamespace}. It has only the prefix `QUORATECTL_`. |
  * | `SERVICE_PREFIX` | See {@link ClientOptions.servicePrefix}. It has only the prefix `QUORATECTL_`. |
  * | `CONTEXT` | The name of a context, or the path of its file. It has only the prefix `QUORATECTL_`. |
  *
@@ -46,7 +48,9 @@ export function clientOptionsFromEnv(
   const read: Read = (name) => readOwn(name) ?? variableText(env[`ETCDCTL_${name}`]);
   const contextName = readOwn("CONTEXT");
   const context = contextName === undefined ? undefined : readContext(contextName, env);
-  const namespace = overrides.namespace ?? checkNamespace(readOwn("NAMESPACE") ?? context?.namespace ?? "");
+  const isAllowed = overrides.allowUnterminatedNamespace ?? readBoolean(readOwn, "ALLOW_UNTERMINATED_NAMESPACE");
+  const override = { isSet: isAllowed === true, spelling: "QUORATECTL_ALLOW_UNTERMINATED_NAMESPACE=true" };
+  const namespace = overrides.namespace ?? checkNamespace(readOwn("NAMESPACE") ?? context?.namespace ?? "", override);
   const servicePrefix = overrides.servicePrefix ?? readOwn("SERVICE_PREFIX") ?? context?.servicePrefix;
   const hasAuth = (overrides.credentials ?? overrides.token) !== undefined;
   return {
@@ -54,6 +58,7 @@ export function clientOptionsFromEnv(
     ...(context === undefined ? readCluster(overrides, read) : clusterOf(context, overrides, read)),
     ...(hasAuth ? {} : readAuth(read, context)),
     ...(namespace === "" ? {} : { namespace }),
+    ...(isAllowed === undefined ? {} : { allowUnterminatedNamespace: isAllowed }),
     ...(servicePrefix === undefined ? {} : { servicePrefix }),
   };
 }

@@ -86,10 +86,17 @@ export interface ClientOptions {
   /** An auth token obtained elsewhere, such as a JWT. It is never renewed. Cannot be combined with `credentials`. */
   readonly token?: string | undefined;
   /**
-   * A prefix for all keys, such as `"staging/"`. No separator is added, so end it with a slash: `"prod"` would contain the
-   * keys of `"production"`. Leases, users and permissions belong to the whole cluster. See {@link Client.namespace}.
+   * A prefix for all keys, such as `"staging/"`. No separator is added, so one that ends in a letter or digit is rejected:
+   * `"prod"` would contain the keys of `"production/"`. Leases, users and permissions belong to the whole cluster. See
+   * {@link Client.namespace}.
    */
   readonly namespace?: string | Uint8Array | undefined;
+  /**
+   * Accepts a `namespace` that ends in a letter or digit. Set it to reach keys that are already stored under such a
+   * prefix, or if all of your namespaces have the same length. Reads, watches and deletions of a range then include the
+   * keys of every longer namespace that starts with this one. Default `false`.
+   */
+  readonly allowUnterminatedNamespace?: boolean | undefined;
   /**
    * The key prefix of the service registry, within the namespace. It must end with a slash. `"none"` stores the instances
    * of `billing` directly under `billing/`, as existing Go and go-zero services may. Default: `"services/"`.

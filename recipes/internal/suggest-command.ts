@@ -10,7 +10,7 @@ export function suggestCommand(
   ...args: string[]
 ): string {
   const { namespace } = client;
-  // The flag accepts only a namespace that ends with a slash.
+  // By default, the flag accepts only a namespace that ends with a slash.
   const [scope, fullKey] = namespace.endsWith("/") ? [namespace, key] : ["", namespace + key];
   const flags = namespace === "" ? [] : [`--namespace=${shellQuote(scope)}`];
   return ["quorate", ...flags, command, shellQuotePositional(fullKey), ...args.map(shellQuote)].join(" ");

@@ -2,13 +2,15 @@
 
 import { statSync } from "node:fs";
 import { listEndpoints, parseAddress } from "../../../sdk/connection/address.ts";
-import { checkNamespace, readContext, withContextPath } from "../../../sdk/context.ts";
+import { readContext, withContextPath } from "../../../sdk/context.ts";
 import type { Client, ClientOptions, Logger, TlsOptions } from "../../../sdk/index.ts";
 import type { Credentials } from "../../../sdk/internal.ts";
+import { checkNamespace } from "../../../sdk/keys/namespace.ts";
 import { type Side, withTlsFlags } from "../credentials/tls-advice.ts";
 import { badArguments } from "./command-error.ts";
 import type { FlagValues } from "./flag-values.ts";
 import type { Io } from "./io.ts";
+import { namespaceOverrideOf } from "./namespace-override.ts";
 import { promptPassword } from "./prompt.ts";
 import { toBytes } from "./raw-text.ts";
 import { readKeyPair, readPemFile } from "./read-input.ts";
@@ -53,6 +55,7 @@ export async function readClientOptions({
     ...readTimes(flags),
     loadBalancingPolicy: "pickFirst",
     ...(namespace === "" ? {} : { namespace: toBytes(namespace) }),
+    allowUnterminatedNamespace: namespaceOverrideOf(flags).isSet,
     servicePrefix: flags.string("service-prefix"),
     ...(maxReceiveBytes > 0 ? { maxReceiveBytes } : {}),
     ...(tls === undefined ? {} : { tls }),
@@ -115,10 +118,12 @@ export function reloadingTls(flags: FlagValues, side: Side, tls: ClientOptions["
 export async function connectToContext(name: string, flags: FlagValues, io: Io, namespace?: string): Promise<Client> {
   const { endpoints, tls, username, password, token, ...context } = readContext(name, io.environment);
   const prompt = (): Promise<string> => promptPassword(`Password for context ${name}:`, io);
+  const override = namespaceOverrideOf(flags);
   return connect({
     ...readTimes(flags),
     endpoints: withContextPath(endpoints, context.path),
-    namespace: toBytes(checkNamespace(namespace ?? context.namespace ?? "")),
+    namespace: toBytes(checkNamespace(namespace ?? context.namespace ?? "", override)),
+    allowUnterminatedNamespace: override.isSet,
     ...(tls === undefined ? {} : { tls }),
     ...(username === undefined ? {} : { credentials: { username, password: password ?? (await prompt()) } }),
     ...(token === undefined ? {} : { token }),

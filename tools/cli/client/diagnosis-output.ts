@@ -6,6 +6,7 @@ import { withNpxPrefix } from "../npx-prefix.ts";
 import type { Printable } from "../printers/printable.ts";
 import { createPrinter } from "../printers/printer.ts";
 import type { CommandContext } from "./context.ts";
+import { allowUnterminatedFlag } from "./global-flags.ts";
 import { scopeOf } from "./scope.ts";
 
 export async function printFindings(
@@ -64,6 +65,8 @@ export function adviceWithFlags({ flags, namespace }: CommandContext, advice: st
     // The advice must act in this command's namespace, whatever a variable or the context selects.
     const isNamespaced = flags.isSet("namespace") || flags.context?.namespace !== undefined;
     if (isNamespaced && scope === "namespaced") values.set("namespace", namespace);
+    if (flags.isGiven(allowUnterminatedFlag.name) && scope === "namespaced")
+      values.set(allowUnterminatedFlag.name, flags.string(allowUnterminatedFlag.name));
     if (isNamespaced && scope === "absolute") values.set("namespace", "");
     if (flags.isGiven("service-prefix") && scope === "namespaced")
       values.set("service-prefix", flags.string("service-prefix"));

@@ -6,6 +6,10 @@ export const namespaceFlag = flag.string(
   "namespace",
   'Prefix of all keys, ending with a slash, such as staging/; "" for none',
 );
+export const allowUnterminatedFlag = flag.boolean(
+  "allow-unterminated-namespace",
+  "Accept a namespace without a final slash, to reach existing keys; prod then includes the keys of production/",
+);
 export const servicePrefixFlag = flag.string(
   "service-prefix",
   "Key prefix of the service registry, ending with a slash, or none",
@@ -16,6 +20,7 @@ export const globalFlags: readonly Flag[] = [
   flag.list("endpoints", "Comma-separated client URLs of the cluster", "127.0.0.1:2379"),
   flag.string("context", 'Name of a context, or the path of its file; "" for none. Defaults to the current context'),
   namespaceFlag,
+  allowUnterminatedFlag,
   servicePrefixFlag,
   flag.string("write-out", "Output format: simple, json, table, fields or protobuf", "simple", { short: "w" }),
   flag.boolean("hex", "Print keys and values in hexadecimal"),
@@ -48,6 +53,7 @@ export const globalFlags: readonly Flag[] = [
 export const variablesOf = (flag: string): readonly string[] => {
   const name = flag.toUpperCase().replaceAll("-", "_");
   // etcdctl ignores these, so an ETCDCTL_ variable would make the two programs act on different keys.
-  if (["context", "namespace", "service-prefix"].includes(flag)) return [`QUORATECTL_${name}`];
+  if (["context", "namespace", allowUnterminatedFlag.name, "service-prefix"].includes(flag))
+    return [`QUORATECTL_${name}`];
   return [`QUORATECTL_${name}`, `ETCDCTL_${name}`];
 };

@@ -2,17 +2,12 @@
 
 import { existsSync } from "node:fs";
 import { join } from "node:path";
-import {
-  type Context,
-  checkNamespace,
-  clusterSettings,
-  configDirOf,
-  endpointsIn,
-  readContext,
-} from "../../../sdk/context.ts";
+import { type Context, clusterSettings, configDirOf, endpointsIn, readContext } from "../../../sdk/context.ts";
+import { checkNamespace } from "../../../sdk/keys/namespace.ts";
 import { badArguments } from "./command-error.ts";
 import type { Environment, FlagValues } from "./flag-values.ts";
 import { variablesOf } from "./global-flags.ts";
+import { namespaceOverrideOf } from "./namespace-override.ts";
 import { readTextFile } from "./read-input.ts";
 import { isDestructive, scopeOf } from "./scope.ts";
 
@@ -119,15 +114,17 @@ export function resolveNamespace(command: string, flags: FlagValues): string {
   if (command.startsWith("context ")) return "";
   if (scope === "local" && isGiven("context"))
     throw badArguments(`${command} does not use a context; remove --context`);
+  // An application's user starts with its namespace, so the applications of `prod` would include those of `production/`.
+  const override = command.startsWith("app ") ? undefined : namespaceOverrideOf(flags);
   if (scope === "overview") {
-    if (isGiven("namespace")) checkNamespace(flags.string("namespace"));
+    if (isGiven("namespace")) checkNamespace(flags.string("namespace"), override);
     return "";
   }
   if (scope === "local" || scope === "cluster") {
     if (isGiven("namespace")) throw badArguments(`${command} does not act within a namespace; remove --namespace`);
     return "";
   }
-  const namespace = checkNamespace(flags.string("namespace"));
+  const namespace = checkNamespace(flags.string("namespace"), override);
   if (scope === "namespaced" || namespace === "") return namespace;
   throw badArguments(
     `failed to run ${command} in namespace ${namespace}: it applies to the whole cluster; ` +

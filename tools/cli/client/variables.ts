@@ -15,6 +15,7 @@ const clientVariables = [
 
 /** Flags that a member has too. They are listed here, so that a command need not load the member's flags. */
 const memberVariables = [
+  "QUORATE_ALLOW_UNTERMINATED_NAMESPACE",
   "QUORATE_DISCOVERY_SRV",
   "QUORATE_DISCOVERY_SRV_NAME",
   "QUORATE_MAX_REQUEST_BYTES",

@@ -5,6 +5,7 @@ import { mkdirSync } from "node:fs";
 import { listEndpoints } from "../../../sdk/connection/address.ts";
 import { type ClientOptions, connect, type TlsOptions } from "../../../sdk/index.ts";
 import { readTls as loadTls, type TlsSource } from "../../../sdk/internal.ts";
+import { checkTerminated } from "../../../sdk/keys/namespace.ts";
 import type { Logger } from "../../../server/lib/logger.ts";
 import { repeat } from "../../../server/lib/sleep.ts";
 import { systemClock } from "../../../server/lib/system/system-clock.ts";
@@ -17,7 +18,9 @@ import { badArguments, CommandError } from "../client/command-error.ts";
 import { findEndpoints, readTls, reloadingTls } from "../client/connect.ts";
 import type { CommandContext } from "../client/context.ts";
 import type { FlagValues } from "../client/flag-values.ts";
+import { allowUnterminatedFlag } from "../client/global-flags.ts";
 import { parseHostPort } from "../client/host-port.ts";
+import { namespaceOverrideOf } from "../client/namespace-override.ts";
 import { toBytes } from "../client/raw-text.ts";
 import { runService } from "../client/service.ts";
 import { flag } from "../flag.ts";
@@ -36,7 +39,8 @@ const grpcProxyFlags = [
     "Address returned by MemberList; empty to return the real members",
     "127.0.0.1:23790",
   ),
-  flag.string("namespace", "Prefix added to all keys; clients cannot access keys outside it"),
+  flag.string("namespace", "Prefix added to all keys, such as staging/; clients cannot access keys outside it"),
+  { ...allowUnterminatedFlag, help: "Accept a namespace that ends in a letter or digit, to reach existing keys" },
   flag.string("resolver-prefix", "Key prefix, within the namespace, under which proxies register themselves"),
   flag.integer("resolver-ttl", "TTL in seconds of the proxy's registration"),
   flag.string("metrics-addr", "Additional URL that serves /metrics and the health endpoints"),
@@ -94,6 +98,7 @@ async function run(context: CommandContext): Promise<void> {
   context.expectAtMost(0, "grpc-proxy start takes no arguments");
   const { flags } = context;
   rejectUnsupportedFlags(flags);
+  checkTerminated(toBytes(flags.string("namespace")), namespaceOverrideOf(flags));
   parseHostPort(flags.string("listen-addr"), "--listen-addr");
   const prefix = flags.string("resolver-prefix");
   const ttlSeconds = Number(flags.integer("resolver-ttl"));

@@ -1,11 +1,12 @@
 // `make-mirror`: replicates a key prefix to another cluster until interrupted.
 
-import { checkNamespace } from "../../../sdk/context.ts";
 import { QuorateError } from "../../../sdk/index.ts";
 import { repeat, systemClock } from "../../../sdk/internal/clock.ts";
+import { checkNamespace } from "../../../sdk/keys/namespace.ts";
 import type { Command } from "../client/command.ts";
 import { badArguments } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";
+import { namespaceOverrideOf } from "../client/namespace-override.ts";
 import { toBytes } from "../client/raw-text.ts";
 import { onStop } from "../client/until-signal.ts";
 import { flag } from "../flag.ts";
@@ -96,7 +97,9 @@ function readDestinationPrefix({ flags, namespace }: CommandContext): Uint8Array
   if (isNone && given !== "") {
     throw badArguments("`--dest-prefix` and `--no-dest-prefix` cannot be set at the same time, choose one");
   }
-  const base = flags.isGiven("dest-namespace") ? checkNamespace(flags.string("dest-namespace")) : namespace;
+  const base = flags.isGiven("dest-namespace")
+    ? checkNamespace(flags.string("dest-namespace"), namespaceOverrideOf(flags))
+    : namespace;
   return toBytes(base + (isNone ? "" : given === "" ? flags.string("prefix") : given));
 }
 

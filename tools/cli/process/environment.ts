@@ -3,6 +3,7 @@
 import { badArguments } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";
 import type { Environment } from "../client/flag-values.ts";
+import { allowUnterminatedFlag } from "../client/global-flags.ts";
 import { connectionVariables, currentContextOf } from "../client/select-context.ts";
 import { flag } from "../flag.ts";
 import { withoutCredentials } from "./credentials.ts";
@@ -37,6 +38,8 @@ export function programEnvironment({ io, flags, namespace }: CommandContext): En
   delete environment["QUORATECTL_CONTEXT"];
   delete environment["QUORATECTL_NAMESPACE"];
   if (namespace !== "") environment["QUORATECTL_NAMESPACE"] = namespace;
+  if (flags.isGiven(allowUnterminatedFlag.name))
+    environment["QUORATECTL_ALLOW_UNTERMINATED_NAMESPACE"] = String(flags.boolean(allowUnterminatedFlag.name));
   if (flags.isSet("service-prefix")) environment["QUORATECTL_SERVICE_PREFIX"] = flags.string("service-prefix");
   // The variable also keeps a `quorate` command in the program from using the current context.
   if (!flags.isSet("discovery-srv") && (context ?? currentContextOf(io.environment)) !== "") {

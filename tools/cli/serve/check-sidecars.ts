@@ -6,6 +6,7 @@ import { parseServicePrefix } from "../../../sdk/internal/service-prefix.ts";
 import { parseSizeBytes, splitList } from "../../../server/lib/user-input.ts";
 import { canonicalDomain, isDomainName, isUdpPayloadSize } from "../../discovery/dns/records.ts";
 import type { Environment } from "../client/flag-values.ts";
+import { allowUnterminatedFlag } from "../client/global-flags.ts";
 import { expectedServerUrls, isServerUrl } from "../server-urls.ts";
 import { readHostPort } from "./flag-value.ts";
 import { flagsByName } from "./flags-table.ts";
@@ -15,15 +16,14 @@ import type { SettingsTable } from "./settings-table.ts";
 
 const address = { expected: "host:port", isValid: (text: string) => text === "" || readHostPort(text) !== undefined };
 const domain = { expected: "a domain name", isValid: (text: string) => isDomainName(canonicalDomain(text)) };
-const namespace = {
+const namespaceChecks = ["console-namespace", "registry-namespace"].map((name) => ({
+  name,
   example: "staging/",
-  expected: "a key prefix that ends with a slash",
+  expected: `a key prefix that ends with a slash, or --${allowUnterminatedFlag.name} to keep existing keys`,
   isValid: (text: string) => text === "" || text.endsWith("/"),
-};
+}));
 const expectedServicePrefix = "a key prefix that ends with a slash, or none";
 const checks = [
-  { name: "console-namespace", ...namespace },
-  { name: "registry-namespace", ...namespace },
   {
     name: "service-prefix",
     example: "services/",
@@ -68,7 +68,8 @@ type Report = (label: string, found: string, expected: string, suggestion: strin
  */
 export async function checkSidecars(table: SettingsTable, environment: Environment): Promise<readonly Problem[]> {
   const isAllowListValid = await isAllowList(table.string(allowList.name));
-  const all = [...checks, { ...allowList, isValid: () => isAllowListValid }];
+  const namespaces = table.boolean(allowUnterminatedFlag.name) ? [] : namespaceChecks;
+  const all = [...namespaces, ...checks, { ...allowList, isValid: () => isAllowListValid }];
   const problems = all.flatMap(({ name, example, expected, isValid }) => {
     const setting = table.setting(name);
     if (setting === undefined || isValid(setting.text)) return [];

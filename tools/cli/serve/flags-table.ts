@@ -1,6 +1,6 @@
 // Declares every server flag: those of etcd from 3.5 to its main branch, with etcd 3.6's defaults, and Quorate's own.
 // parse-flags.ts parses them, and resolve-config.ts turns them into a configuration.
-import { namespaceFlag, servicePrefixFlag } from "../client/global-flags.ts";
+import { allowUnterminatedFlag, namespaceFlag, servicePrefixFlag } from "../client/global-flags.ts";
 import { type Flag, flag } from "../flag.ts";
 import { consoleFlags, registryFlags } from "../sidecar-flags.ts";
 import { ignored, noEffect, renamed, unsupported } from "./etcd-flag.ts";
@@ -432,6 +432,10 @@ export const flagGroups: readonly FlagGroup[] = [
         namespaceFlag,
         "Namespace that DNS, the Consul API, xDS and the checker serve, such as staging/.",
       ),
+      {
+        ...allowUnterminatedFlag,
+        help: "Accept a --console-namespace or --registry-namespace without a final slash, to reach existing keys.",
+      },
       {
         ...servicePrefixFlag,
         help: "Key prefix of the service registry, for the web console, DNS, the Consul API, xDS and the checker; or none.",

@@ -3,7 +3,7 @@
 import { isIP } from "node:net";
 import { isLoopbackHost } from "../../../sdk/internal/loopback.ts";
 import { hostsOfUrls } from "../../../server/pki/pki-dir.ts";
-import { namespaceFlag, servicePrefixFlag } from "../client/global-flags.ts";
+import { allowUnterminatedFlag, namespaceFlag, servicePrefixFlag } from "../client/global-flags.ts";
 import type { Flag } from "../flag.ts";
 import { consoleFlags, registryFlags } from "../sidecar-flags.ts";
 import { readHostPort } from "./flag-value.ts";
@@ -65,6 +65,6 @@ function forward(table: SettingsTable, sidecar: Sidecar["name"], flags: readonly
     table.setting(own) === undefined ? [] : [`--${name}=${table.string(own)}`];
   return [
     ...[...flags, namespaceFlag].flatMap(({ name }) => pass(`${sidecar}-${name}`, name)),
-    ...pass(servicePrefixFlag.name, servicePrefixFlag.name),
+    ...[servicePrefixFlag, allowUnterminatedFlag].flatMap(({ name }) => pass(name, name)),
   ];
 }
