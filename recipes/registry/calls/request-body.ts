@@ -1,7 +1,9 @@
-// A request body, read ahead so that a small one can be sent again and has a Content-Length. A `Request` exposes every
-// body as a stream, whatever it was made from.
+// A request body, read ahead so that a small one can be sent again. Every body that is not made from a stream gets a
+// Content-Length, because some servers, such as WSGI's, read no body without one.
 import { raceAbort } from "../../../sdk/internal/abort.ts";
 import { systemClock, type Timer } from "../../../sdk/internal/clock.ts";
+import type { ParsedRequest } from "./request.ts";
+import { formSizeOf, takeStaticBody } from "./request-size.ts";
 
 /** The size of gRPC's retry buffer per call. A body that arrives as one chunk is in memory anyway and has no limit. */
 const maxReplayBytes = 1024 * 1024;
@@ -38,14 +40,42 @@ export class StreamedBody {
   }
 }
 
+/** Whether the option `body` is set to something other than a stream, so that it can be encoded again. */
+export const isStaticSource = (source: unknown): boolean => source != null && !(Symbol.asyncIterator in Object(source));
+
 /**
- * Reads a body up to the limits.
+ * Returns the body to send, and the request's headers with the length of a body that is sent in parts.
+ *
+ * @param source The option `body`. It is unset if the body is that of a `Request`.
+ */
+export async function openBody(
+  request: ParsedRequest,
+  source: unknown,
+): Promise<{ readonly body: RequestBody | undefined; readonly headers: ParsedRequest["headers"] }> {
+  const { body: given, headers, signal } = request;
+  if (given === undefined || Buffer.isBuffer(given)) return { body: given, headers };
+  const taken = source == null ? takeStaticBody(request.toStandard()) : undefined;
+  if (taken === undefined && !isStaticSource(source))
+    return { body: await readAhead(given, false, maxReplayBytes, signal), headers };
+  // The caller may change the form as soon as the call has returned its promise.
+  const entries = source instanceof FormData ? [...source] : undefined;
+  const isMeasurable = entries !== undefined || source instanceof Blob || "content-length" in headers;
+  // Only reading tells the size of any other body. The global fetch holds all of it in memory too, for redirects.
+  const body = await readAhead(taken ?? given, true, isMeasurable ? maxReplayBytes : Number.POSITIVE_INFINITY, signal);
+  if (!(body instanceof StreamedBody)) return { body, headers };
+  const size = source instanceof Blob ? source.size : entries && (await formSizeOf(entries));
+  return { body, headers: size === undefined ? headers : { ...headers, "content-length": String(size) } };
+}
+
+/**
+ * Reads a body until it ends or has more than `maxBytes`.
  *
  * @param isStatic Whether the source is known not to be a stream, so that waiting for its end is safe.
  */
-export async function readAhead(
+async function readAhead(
   stream: ReadableStream<Uint8Array>,
   isStatic: boolean,
+  maxBytes: number,
   signal: AbortSignal | undefined,
 ): Promise<RequestBody> {
   const reader = stream.getReader();
@@ -60,7 +90,7 @@ export async function readAhead(
       const waiting = isStatic ? next : Promise.race([next, ...late]);
       const read = await raceAbort(waiting, signal);
       if (read?.done) return Buffer.concat(chunks);
-      if (read === undefined || size > maxReplayBytes) return new StreamedBody(chunks, next, reader);
+      if (read === undefined || size > maxBytes) return new StreamedBody(chunks, next, reader);
       const chunk = typeof read.value === "string" ? Buffer.from(read.value) : read.value;
       chunks.push(chunk);
       // Empty chunks count too, so that the loop ends.

@@ -60,7 +60,6 @@ function parseStandard(input: string | URL | Request, init: RequestInit | undefi
     ...cacheHeaders[(standard as { cache?: string }).cache ?? ""],
     ...Object.fromEntries(standard.headers),
   };
-  if (init?.body instanceof Blob) headers["content-length"] = String(init.body.size);
   const toStandard = (): Request => standard;
   return { url: new URL(url), method, headers, body: body ?? undefined, redirect, signal, integrity, toStandard };
 }
