@@ -1,6 +1,7 @@
 // Checks an output path before a command changes anything.
 import { mkdtempSync, rmdirSync, statSync } from "node:fs";
 import { dirname, join, resolve } from "node:path";
+import { readFileIfExists } from "../../../sdk/internal/atomic-file.ts";
 import { CommandError, exitStatus } from "./command-error.ts";
 
 /** @throws CommandError unless a file can be created or replaced at `path`, with any missing parent directories. */
@@ -16,3 +17,15 @@ export function checkWritable(path: string): void {
     throw new CommandError(`failed to write ${path}: ${(cause as Error).message}`, exitStatus.io, { cause });
   }
 }
+
+/** Returns the text of a file that a command may replace, or undefined if it does not exist. */
+export const readOutputFile = (path: string): Promise<string | undefined> =>
+  readFileIfExists(path).catch((cause: Error) => {
+    throw new CommandError(`failed to read ${path}: ${cause.message}`, exitStatus.io, { cause });
+  });
+
+/** Creates the error for an existing file, in an output directory, that is not the command's own earlier output. */
+export const cannotReplace = (what: string, reason: string, cause?: unknown): CommandError =>
+  new CommandError(`failed to replace ${what}: ${reason}; delete it, or choose another directory`, exitStatus.io, {
+    cause,
+  });

@@ -1,6 +1,7 @@
 // `cert issue|export|list|revoke|status|create-recovery-key|create-ca|rotate-ca`. Except for `export`, `list` and `revoke`,
 // they work on the PKI directory of a member.
 
+import { X509Certificate } from "node:crypto";
 import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { shellQuote } from "../../../server/lib/shell-quote.ts";
@@ -15,7 +16,7 @@ import type { Command } from "../client/command.ts";
 import { badArguments, CommandError } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";
 import { callExtension } from "../client/extension-call.ts";
-import { checkWritable } from "../client/output-file.ts";
+import { cannotReplace, checkWritable, readOutputFile } from "../client/output-file.ts";
 import { confirm } from "../client/prompt.ts";
 import {
   asOwnerOf,
@@ -56,12 +57,37 @@ const explained =
       throw error instanceof CommandError ? error : new CommandError(`failed to ${action}: ${error.message}`);
     });
 
+/** @throws CommandError if a file exists that is not from an earlier `cert issue` for `user`. */
+async function checkIssuedFiles(
+  dir: PkiDir,
+  user: string,
+  files: { readonly cacert: string; readonly cert: string; readonly key: string },
+): Promise<void> {
+  const [ca, cert, key] = await Promise.all([files.cacert, files.cert, files.key].map(readOutputFile));
+  const foreign = `it is not part of a certificate that was issued for ${user}`;
+  if (cert === undefined) {
+    if (key !== undefined) throw cannotReplace(files.key, foreign);
+    if (ca !== undefined && ca !== dir.trusted("client").join("")) throw cannotReplace(files.cacert, foreign);
+    return;
+  }
+  let held: X509Certificate;
+  try {
+    held = new X509Certificate(cert);
+  } catch (cause) {
+    throw cannotReplace(files.cert, foreign, cause);
+  }
+  // Any managed CA counts, because a rotation may have replaced the one that signed it.
+  if (!held.issuer.split("\n").includes("O=Quorate")) throw cannotReplace(files.cert, foreign);
+  const { commonName } = certificateNames(held);
+  if (commonName !== user) throw cannotReplace(files.cert, `it is the certificate of ${commonName}`);
+}
+
 const issue: Command = {
   name: "cert issue",
   usage: "<user>",
   summary: "Issues a client certificate that authenticates as a user",
   details:
-    "Writes ca.pem, cert.pem and key.pem, replacing earlier ones. The certificate has the permissions of the user, " +
+    "Writes ca.pem, cert.pem and key.pem, replacing only those of the same user. The certificate has the permissions of the user, " +
     "so create it with `user add <user> --no-password` and grant it a role.",
   flags: [
     flag.duration("ttl", "Lifetime of the certificate", "8760h"),
@@ -74,6 +100,7 @@ const issue: Command = {
     const out = context.flags.string("output") || `${encodeURIComponent(user)}-cert`;
     const files = { cacert: join(out, "ca.pem"), cert: join(out, "cert.pem"), key: join(out, "key.pem") };
     for (const path of Object.values(files)) checkWritable(path);
+    await checkIssuedFiles(dir, user, files);
     const { ca, cert, key, serialNumber, expires } = await issueCertificate(
       context,
       dir,
