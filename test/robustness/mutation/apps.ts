@@ -61,11 +61,19 @@ export const appMutants: readonly (Mutant & { readonly killedBy: readonly [file:
   },
   {
     name: "apps/outdated-plan",
-    description: "A plan is carried out although the applications have changed since it was shown.",
+    description: "A plan is carried out although it has gained an effect that nobody confirmed.",
     file: "tools/cli/app/carry-out.ts",
-    line: "() => isCurrent(context, client, plan)",
-    broken: "async () => true",
+    line: "if (risks.length === 0 ||",
+    broken: "if (true ||",
     killedBy: ["apply", "passwords on quorate: a difference that is outdated"],
+  },
+  {
+    name: "apps/credentials-without-lock",
+    description: "In a full store, a command writes credentials although it has no lock.",
+    file: "tools/cli/app/namespace-lock.ts",
+    line: "if (failure === undefined) return;",
+    broken: "return;",
+    killedBy: ["apply", "passwords on quorate: no credentials are written"],
   },
   {
     name: "apps/other-namespace-taken-over",

@@ -7,9 +7,9 @@ import { CommandError, exitStatus, UnfinishedError } from "../client/command-err
 import type { CommandContext } from "../client/context.ts";
 import { confirm } from "../client/prompt.ts";
 import { type PreparedFile, prepareFile } from "./credentials-file.ts";
-import { lockNamespace, type NamespaceLock } from "./namespace-lock.ts";
+import { isLocked, lockNamespace, type NamespaceLock, requireLock } from "./namespace-lock.ts";
 import { areEqual, haveSameRange, onePerRange, rolePrefix } from "./permissions.ts";
-import { type Change, type Deletion, isCurrent, isUpToDate, type Plan } from "./plan.ts";
+import { type Change, type Deletion, isUpToDate, type Plan, refreshPlan } from "./plan.ts";
 import { deleteDeclaration, storeDeclaration } from "./stored-declarations.ts";
 
 /** Asks on a terminal, and otherwise requires --yes. @throws CommandError if the changes are not confirmed. */
@@ -69,11 +69,13 @@ async function updateApplication(
   client: Client,
   change: Change,
   file: PreparedFile | undefined,
+  lock: NamespaceLock,
 ): Promise<void> {
   const { user, declaration } = change.wanted;
   const { users } = client.auth;
   const deliver = await file?.stage();
   await updateRole(client, change);
+  lock.check();
   if (change.addsUser) await users.add(user, file?.newPassword);
   else if (file?.newPassword !== undefined) await users.changePassword(user, file.newPassword);
   if (change.grantsRole) await users.grantRole(user, rolePrefix + user);
@@ -114,46 +116,65 @@ async function prepareFiles(context: CommandContext, client: Client, plan: Plan)
   return files;
 }
 
+export interface Outcome {
+  /** The plan that was carried out. It is another one than was given if the applications have changed meanwhile. */
+  readonly plan: Plan;
+  /** By user. */
+  readonly files: ReadonlyMap<string, PreparedFile>;
+}
+
 /**
- * Asks for confirmation if the plan needs it, and makes its changes. Returns the files by user.
+ * Asks for confirmation if the plan needs it, and makes its changes.
  *
  * @param remedy What to do if the confirmation is missing.
- * @throws CommandError if the plan is outdated.
+ * @throws CommandError if the plan has meanwhile gained an effect that is not confirmed.
  */
-export async function carryOut(
-  context: CommandContext,
-  client: Client,
-  plan: Plan,
-  remedy: string,
-): Promise<ReadonlyMap<string, PreparedFile>> {
+export async function carryOut(context: CommandContext, client: Client, plan: Plan, remedy: string): Promise<Outcome> {
   await confirmChanges(context, plan.risks, remedy);
   const { isEnabled } = await repeatable("read the status of auth", () => client.auth.status());
   const hasWork = plan.deletions.length > 0 || !plan.changes.every(isUpToDate);
-  const files = hasWork ? await makeChanges(context, client, plan) : new Map();
+  const outcome = hasWork ? await makeChanges(context, client, plan) : { plan, files: new Map() };
   if (!isEnabled) context.warn("Auth is disabled, so the permissions have no effect yet.");
-  return files;
+  return outcome;
 }
 
-async function makeChanges(context: CommandContext, client: Client, plan: Plan): Promise<Map<string, PreparedFile>> {
-  const checkFiles = () => repeatable("check the credentials", () => prepareFiles(context, client, plan));
-  // After a mistake, not even the lock has been written.
-  await checkFiles();
-  await using lock = await repeatable("lock the applications", () => lockNamespace(context, client));
-  if (!(await repeatable("read the applications", () => isCurrent(context, client, plan)))) {
-    throw new CommandError(
-      "failed to change access: another command has changed these applications meanwhile, so nothing was changed; " +
-        "run the same command again",
-      exitStatus.conflict,
-    );
+/** Finds a mistake in the files before even the lock is written. What another command has half done is no mistake. */
+async function checkFilesEarly(context: CommandContext, client: Client, plan: Plan): Promise<void> {
+  try {
+    await prepareFiles(context, client, plan);
+  } catch (error) {
+    if (!(await isLocked(context, client)) && (await refreshPlan(context, client, plan)) === plan) throw error;
   }
-  const files = await checkFiles();
+}
+
+/** Returns the plan for the present state, which needs the lock. @throws CommandError if it needs another confirmation. */
+async function currentPlanOf(context: CommandContext, client: Client, shown: Plan): Promise<Plan> {
+  const plan = await repeatable("read the applications", () => refreshPlan(context, client, shown));
+  const risks = plan.risks.filter((risk) => !shown.risks.includes(risk));
+  for (const risk of risks) context.warn(`${risk}.`);
+  // A prompt would block the other commands.
+  if (risks.length === 0 || context.flags.boolean("yes")) return plan;
+  throw new CommandError(
+    "failed to change access: another command has changed these applications meanwhile, so nothing was changed; " +
+      "run the same command again",
+    exitStatus.conflict,
+  );
+}
+
+async function makeChanges(context: CommandContext, client: Client, shown: Plan): Promise<Outcome> {
+  await repeatable("check the credentials", () => checkFilesEarly(context, client, shown));
+  await using lock = await repeatable("lock the applications", () => lockNamespace(context, client));
+  const plan = await currentPlanOf(context, client, shown);
+  if (plan.changes.some(({ file }) => file !== undefined)) requireLock(lock);
+  if (lock.failure !== undefined) context.warn(`${lock.failure}; do not change them with another command meanwhile`);
+  const files = await repeatable("check the credentials", () => prepareFiles(context, client, plan));
   for (const change of plan.changes) {
     const { user } = change.wanted;
     const action = `${change.grantsRole ? "create" : "update"} ${user}`;
-    await resumable(action, lock, () => updateApplication(context, client, change, files.get(user)));
+    await resumable(action, lock, () => updateApplication(context, client, change, files.get(user), lock));
   }
   // The successor of an application exists before that is deleted.
   for (const deletion of plan.deletions)
     await resumable(`delete ${deletion.user}`, lock, () => deleteApplication(client, deletion));
-  return files;
+  return { plan, files };
 }

@@ -1,9 +1,18 @@
 // The file that `app apply` reads and `app export` writes. Every unknown field is an error, because a misspelled one would
-// otherwise take a permission away.
+// otherwise take a permission away. As in Compose files, a field that starts with `x-` is free for anchors and notes.
+import { isDeepStrictEqual } from "node:util";
 import { formatYaml, parseYaml } from "../../../recipes/internal.ts";
 import { type CommandError, invalidInput } from "../client/command-error.ts";
 import { nearestName } from "../nearest-name.ts";
-import { type Declaration, declarationOf, type KindName, kindNames, nameProblem, type Range } from "./uses.ts";
+import {
+  type Declaration,
+  declarationOf,
+  type KindName,
+  kindNames,
+  nameProblem,
+  normalName,
+  type Range,
+} from "./uses.ts";
 
 /** By the name of the application. */
 export type Declarations = ReadonlyMap<string, Declaration>;
@@ -15,7 +24,7 @@ function fieldsOf(value: unknown, at: string, known?: readonly string[]): Readon
   if (value === null || value === undefined) return new Map();
   if (Object.getPrototypeOf(value) !== Object.prototype) throw invalid(at, "expected a mapping of names to values");
   const fields = new Map(Object.entries(value));
-  const unknown = known && [...fields.keys()].find((name) => !known.includes(name));
+  const unknown = known && [...fields.keys()].find((name) => !known.includes(name) && !name.startsWith("x-"));
   if (unknown === undefined) return fields;
   const near = nearestName(unknown, known!);
   const advice = near === undefined ? `expected ${known!.join(", ")}` : `did you mean ${near}?`;
@@ -24,7 +33,8 @@ function fieldsOf(value: unknown, at: string, known?: readonly string[]): Readon
 
 function itemsOf(value: unknown, at: string): readonly unknown[] {
   if (value === null || value === undefined) return [];
-  if (Array.isArray(value)) return value;
+  // YAML cannot merge lists, so the alias of a shared list is an item of another.
+  if (Array.isArray(value)) return value.flat(Number.POSITIVE_INFINITY);
   throw invalid(at, "expected a list, such as [a, b]");
 }
 
@@ -34,7 +44,7 @@ function textOf(value: unknown, at: string): string {
 }
 
 function nameOf(value: unknown, at: string, kind?: KindName): string {
-  const name = textOf(value, at);
+  const name = normalName(textOf(value, at), kind);
   const problem = nameProblem(name, kind);
   if (problem !== undefined) throw invalid(at, problem);
   return name;
@@ -91,6 +101,21 @@ export function parseDeclarations(text: string, source: string): Declarations {
   const at = `${source}: applications`;
   const entries = [...fieldsOf(top.get("applications"), at)];
   return new Map(entries.map(([name, value]) => [nameOf(name, at), readDeclaration(value, `${at}.${name}`)]));
+}
+
+/** Combines several files. @throws CommandError if two declare an application differently. */
+export function mergeDeclarations(files: readonly (readonly [source: string, Declarations])[]): Declarations {
+  const merged = new Map<string, Declaration>();
+  const sources = new Map<string, string>();
+  for (const [source, declarations] of files) {
+    for (const [name, uses] of declarations) {
+      if (merged.has(name) && !isDeepStrictEqual(merged.get(name), uses))
+        throw invalid(source, `it declares ${name} differently than ${sources.get(name)}; declare it in one file`);
+      merged.set(name, uses);
+      sources.set(name, source);
+    }
+  }
+  return merged;
 }
 
 export const documentOf = (declarations: Declarations): object => ({ applications: Object.fromEntries(declarations) });

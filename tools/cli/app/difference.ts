@@ -1,6 +1,7 @@
 // Shows a plan, as JSON or as text.
 import type { RolePermission } from "../../../sdk/index.ts";
 import { lines } from "../printers/report.ts";
+import { describeOtherRole } from "./other-roles.ts";
 import { describeKeys, haveSameRange } from "./permissions.ts";
 import { type Change, isUpToDate, type Plan } from "./plan.ts";
 
@@ -12,12 +13,15 @@ interface Entry {
   readonly isDeclarationChanged: boolean;
   /** The path of its new file. */
   readonly context: string | null;
+  /** The roles that its user was granted by hand. They stay, so they are no change. */
+  readonly otherRoles: readonly string[];
 }
 
 export interface Difference {
   readonly hasChanges: boolean;
   readonly applications: readonly Entry[];
   readonly undeclared: readonly string[];
+  readonly warnings: readonly string[];
 }
 
 interface ShownPermission {
@@ -41,10 +45,11 @@ function entryOf(change: Change): Entry {
     revoked: revoked.map(showPermission),
     isDeclarationChanged: change.storesDeclaration,
     context: change.file?.path ?? null,
+    otherRoles: change.otherRoles,
   };
 }
 
-export function differenceOf({ changes, deletions, undeclared }: Plan): Difference {
+export function differenceOf({ changes, deletions, undeclared, warnings }: Plan): Difference {
   const deleted = deletions.map(
     ({ user }): Entry => ({
       user,
@@ -53,10 +58,11 @@ export function differenceOf({ changes, deletions, undeclared }: Plan): Differen
       revoked: [],
       isDeclarationChanged: true,
       context: null,
+      otherRoles: [],
     }),
   );
   const applications = [...changes.map(entryOf), ...deleted];
-  return { hasChanges: applications.some(({ action }) => action !== "none"), applications, undeclared };
+  return { hasChanges: applications.some(({ action }) => action !== "none"), applications, undeclared, warnings };
 }
 
 function linesOf({ user, action, granted, revoked, isDeclarationChanged, context }: Entry): string[] {
@@ -70,8 +76,17 @@ function linesOf({ user, action, granted, revoked, isDeclarationChanged, context
   ];
 }
 
-export const differenceText = ({ hasChanges, applications, undeclared }: Difference): string =>
-  lines([
+/** Returns what deserves attention although it needs no confirmation. */
+export const noticesOf = ({ applications, warnings }: Difference): string[] => [
+  ...applications.flatMap(({ user, otherRoles }) => otherRoles.map((role) => describeOtherRole(user, role))),
+  ...warnings.map((warning) => `Warning: ${warning}.`),
+];
+
+export function differenceText(difference: Difference): string {
+  const { hasChanges, applications, undeclared } = difference;
+  return lines([
     ...(hasChanges ? applications.flatMap(linesOf) : ["No changes."]),
     ...(undeclared.length === 0 ? [] : [`Not in the file, and kept: ${undeclared.join(", ")}`]),
+    ...noticesOf(difference),
   ]);
+}

@@ -11,6 +11,8 @@ import type { CommandContext } from "../client/context.ts";
 const maxWaitSeconds = 60;
 
 export interface NamespaceLock extends AsyncDisposable {
+  /** Set if the store is too full for the lock. */
+  readonly failure?: string;
   /** @throws OwnershipLostError if another command may have taken over. */
   check(): void;
 }
@@ -31,8 +33,13 @@ async function acquire(context: CommandContext, mutex: Mutex): Promise<HeldLock>
   );
 }
 
+/** Whether a command is changing the applications of the namespace, or was killed a moment ago while it did. */
+export async function isLocked(context: CommandContext, client: Client): Promise<boolean> {
+  return (await new Mutex(client, lockNameOf(context.namespace)).inspect(context.callOptions)).holder !== undefined;
+}
+
 /**
- * Waits for the lock of the command's namespace. If the store is full, it warns and continues without the lock.
+ * Waits for the lock of the command's namespace. If the store is full, it returns without the lock; see {@link requireLock}.
  *
  * @param client Has no namespace.
  * @throws CommandError if the lock stays held.
@@ -52,9 +59,15 @@ export async function lockNamespace(context: CommandContext, client: Client): Pr
     await release();
     // A full store accepts changes of auth, and taking a permission away may be the remedy.
     if (!hasCode(error, "NO_SPACE", "QUOTA_EXCEEDED")) throw error;
-    context.warn(
-      `failed to lock the applications: ${error.message}; do not change them with another command meanwhile`,
-    );
-    return { check: () => undefined, [Symbol.asyncDispose]: async () => undefined };
+    const failure = `failed to lock the applications: ${error.message}`;
+    return { failure, check: () => undefined, [Symbol.asyncDispose]: async () => undefined };
   }
+}
+
+/** Call it before any change, if the command writes credentials. @throws CommandError if the store was too full for the lock. */
+export function requireLock({ failure }: NamespaceLock): void {
+  if (failure === undefined) return;
+  throw new CommandError(
+    `${failure}\nNew credentials need the lock, so nothing was changed. Free some space, and run the same command again.`,
+  );
 }

@@ -6,6 +6,7 @@ import { ignoreCodes } from "../../diagnostics/client-errors.ts";
 import { CommandError } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";
 import { type FileRequest, lacksCertificate } from "./credentials-file.ts";
+import { otherRolesOf } from "./other-roles.ts";
 import { hasPendingFile } from "./pending-file.ts";
 import {
   type Application,
@@ -20,6 +21,7 @@ import {
   type Scope,
   scopeOfCommand,
 } from "./permissions.ts";
+import { slipsOf } from "./slips.ts";
 import { readStoredDeclarations, type StoredDeclaration } from "./stored-declarations.ts";
 import type { Declaration } from "./uses.ts";
 
@@ -45,6 +47,8 @@ export interface Change {
   readonly revoked: readonly RolePermission[];
   readonly storesDeclaration: boolean;
   readonly file: FileRequest | undefined;
+  /** The roles that its user was granted by hand, which stay. */
+  readonly otherRoles: readonly string[];
 }
 
 export interface Deletion {
@@ -61,6 +65,8 @@ export interface Plan {
   readonly undeclared: readonly string[];
   /** The effects that need confirmation. */
   readonly risks: readonly string[];
+  /** The likely slips in the declarations. */
+  readonly warnings: readonly string[];
   readonly prunes: boolean;
 }
 
@@ -113,7 +119,10 @@ async function changeOf(
   const held = (await client.auth.users.get(user).catch(ignoreCodes("NOT_FOUND")))?.roles;
   const hasRole = held?.includes(rolePrefix + user) === true;
   // An earlier run that was interrupted leaves the role, and a user that does not have it yet.
-  const wasInterrupted = held?.length === 0 && role !== undefined;
+  // So does one that is running, which may have added the role since the roles were listed.
+  const wasInterrupted =
+    held?.length === 0 &&
+    (role ?? (await client.auth.roles.get(rolePrefix + user).catch(ignoreCodes("NOT_FOUND")))) !== undefined;
   if (held !== undefined && !hasRole && !wasInterrupted)
     throw new CommandError(`failed to create ${user}: a user of that name exists, and is not an application`);
   // `eu/api` in `production/` and `api` in `production/eu/` have the same user.
@@ -138,6 +147,7 @@ async function changeOf(
     revoked: before.filter((old) => !includes(permissions, old)),
     storesDeclaration: !isDeepStrictEqual(stored, wanted.declaration),
     file: isRequired || hasPendingFile(file) ? file : undefined,
+    otherRoles: otherRolesOf(user, held),
   };
 }
 
@@ -183,12 +193,14 @@ export async function makePlan(
     .map(({ user }) => user)
     .filter((user) => user.startsWith(scope.namespace))
     .filter((user) => (stored.get(user) ?? scope).namespace === scope.namespace);
-  return { changes, deletions, undeclared, risks, prunes };
+  const warnings = declared.flatMap(({ name, declaration }) => slipsOf(scope, name, declaration.uses));
+  return { changes, deletions, undeclared, risks, warnings, prunes };
 }
 
-/** Whether the plan would have the same effects if it were made again. */
-export async function isCurrent(context: CommandContext, client: Client, plan: Plan): Promise<boolean> {
+/** Makes the plan again. Returns `plan` itself if its effects are the same. */
+export async function refreshPlan(context: CommandContext, client: Client, plan: Plan): Promise<Plan> {
   const declared = plan.changes.map(({ wanted }) => wanted);
+  const current = await makePlan(context, client, declared, plan.prunes);
   const effectsOf = ({ changes, deletions, risks }: Plan) => ({ changes, deletions, risks });
-  return isDeepStrictEqual(effectsOf(await makePlan(context, client, declared, plan.prunes)), effectsOf(plan));
+  return isDeepStrictEqual(effectsOf(current), effectsOf(plan)) ? plan : current;
 }

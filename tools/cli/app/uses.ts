@@ -20,6 +20,8 @@ interface Kind {
   readonly family?: "service" | "shards" | "config" | "lock" | "queue";
   /** Its names are the starts of service names, followed by `*`. */
   readonly takesPatterns?: true;
+  /** Its names are key prefixes, which code writes with a final slash. */
+  readonly takesPrefixes?: true;
 }
 
 const below = (access: Access, name: string): Range => ({ access, prefix: `${name}/` });
@@ -52,10 +54,11 @@ const table = {
   },
   "config-releases": { help: "Configurations that it publishes", family: "config", needs: prefixOnly },
   "plain-config": {
-    help: "Configuration keys or prefixes that clusterSource reads, without the final slash",
+    help: "Configuration keys or prefixes that clusterSource reads",
+    takesPrefixes: true,
     needs: (name) => [{ access: "read", key: name }, below("read", name)],
   },
-  keys: { help: "Prefixes of the keys that it reads and writes, without the final slash", needs: prefixOnly },
+  keys: { help: "Prefixes of the keys that it reads and writes", takesPrefixes: true, needs: prefixOnly },
   locks: { help: "Mutexes and read-write locks that it uses", family: "lock", needs: prefixOnly },
   semaphores: { help: "Semaphores that it uses", family: "lock", needs: prefixOnly },
   elections: { help: "Elections that it takes part in", needs: prefixOnly },
@@ -101,6 +104,10 @@ export function declarationOf(
   const lists = kindNames.map((kind) => [kind, [...new Set(namesOf(kind))].sort()] as const);
   return Object.fromEntries([...lists, ["ranges", ranges] as const].filter(([, list]) => list.length > 0));
 }
+
+/** Returns a name as declarations have it: a prefix lacks its final slash. */
+export const normalName = (name: string, kind?: KindName): string =>
+  kind !== undefined && kinds[kind].takesPrefixes ? name.replace(/(?<=[^/])\/$/, "") : name;
 
 /** Returns what is wrong with the name of an application, or with a name of the given kind. */
 export function nameProblem(name: string, kind?: KindName): string | undefined {

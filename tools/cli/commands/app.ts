@@ -16,10 +16,17 @@ import {
   prepareFile,
   ttlFlag,
 } from "../app/credentials-file.ts";
-import { documentOf, formatDeclarations, parseDeclarations } from "../app/declaration-file.ts";
-import { differenceOf, differenceText, showPermission } from "../app/difference.ts";
+import {
+  type Declarations,
+  documentOf,
+  formatDeclarations,
+  mergeDeclarations,
+  parseDeclarations,
+} from "../app/declaration-file.ts";
+import { differenceOf, differenceText, noticesOf, showPermission } from "../app/difference.ts";
 import { exportDeclarations } from "../app/export.ts";
-import { lockNamespace } from "../app/namespace-lock.ts";
+import { lockNamespace, requireLock } from "../app/namespace-lock.ts";
+import { warnOfOtherRoles } from "../app/other-roles.ts";
 import { fileNameOf } from "../app/pending-file.ts";
 import {
   describeKeys,
@@ -31,7 +38,7 @@ import {
 } from "../app/permissions.ts";
 import { makePlan, type Plan, userOf, type Wanted, wantedOf } from "../app/plan.ts";
 import { connectOutsideNamespace } from "../app/stored-declarations.ts";
-import { declarationOf, type KindName, kindNames, kinds, nameProblem } from "../app/uses.ts";
+import { declarationOf, type KindName, kindNames, kinds, nameProblem, normalName } from "../app/uses.ts";
 import type { Command } from "../client/command.ts";
 import { badArguments, CommandError, exitStatus, SilentExit } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";
@@ -40,7 +47,8 @@ import { revocationFlags, revoke } from "../credentials/revocation.ts";
 import { flag } from "../flag.ts";
 import { isJsonOutput, lines, print, table } from "../printers/report.ts";
 
-function checkName(name: string, kind?: KindName): string {
+function checkName(given: string, kind?: KindName): string {
+  const name = normalName(given, kind);
   const problem = nameProblem(name, kind);
   if (problem !== undefined) throw badArguments(problem);
   return name;
@@ -77,13 +85,26 @@ const connectAndPlan = (
   });
 
 async function readWanted(context: CommandContext): Promise<Wanted[]> {
-  const [source, dir] = [context.flags.string("file"), context.flags.string("output")];
-  if (source === "") throw badArguments("app apply requires a file; set --file");
+  const [paths, dir] = [context.flags.occurrences("file"), context.flags.string("output")];
+  if (paths.length === 0 || paths.includes("")) throw badArguments("app apply requires a file; set --file");
+  if (paths.indexOf("-") !== paths.lastIndexOf("-"))
+    throw badArguments("stdin can be read only once; remove a --file -");
   if (dir === "-") throw badArguments("--output must be a directory, because each application gets its own file");
-  const text = await readText(context.io.input, source, maxYamlBytes);
-  return [...parseDeclarations(text, source === "-" ? "stdin" : source)].map(([name, uses]) =>
+  const files: [string, Declarations][] = [];
+  for (const path of paths) {
+    const source = path === "-" ? "stdin" : path;
+    files.push([source, parseDeclarations(await readText(context.io.input, path, maxYamlBytes), source)]);
+  }
+  return [...mergeDeclarations(files)].map(([name, uses]) =>
     wantedOf(context, name, uses, { path: resolve(dir, fileNameOf(userOf(context, name))), forcesFile: false }),
   );
+}
+
+async function showDifference(context: CommandContext, plan: Plan): Promise<void> {
+  const text = differenceText(differenceOf(plan));
+  // The log of a CI job shows the difference too.
+  if (isJsonOutput(context)) context.warn(text.trimEnd());
+  else await context.out.write(text);
 }
 
 const apply: Command = {
@@ -94,15 +115,15 @@ const apply: Command = {
     "`app create`. Run the command once for each environment, with its --namespace. It shows the difference first, and asks " +
     "before it takes a permission away, deletes an application, or lets two share keys that the file does not declare for " +
     "both. A new application gets a file, as with `app create`; the others keep their credentials. After an interruption, " +
-    "run it again.\n\n" +
+    "run it again. Fields that start with x- are ignored, so they can hold anchors.\n\n" +
     "Example: quorate app apply -f apps.yaml --namespace staging/",
   flags: [
-    flag.string("file", "File that declares the applications, or - for stdin", "", { short: "f" }),
+    flag.list("file", "File that declares the applications, or - for stdin; repeat it for several", "", { short: "f" }),
     flag.boolean(
       "dry-run",
       `Print the difference and write nothing; exit with status ${exitStatus.differs} if there is one`,
     ),
-    flag.boolean("prune", "Delete the applications that were declared in this namespace and are not in the file"),
+    flag.boolean("prune", "Delete the applications that were declared in this namespace and are in no file"),
     flag.string("output", "Directory for the credentials of new applications", ".", { short: "o" }),
     ttlFlag,
     flag.boolean("yes", "Take permissions away, delete applications and share keys without confirmation"),
@@ -111,17 +132,20 @@ const apply: Command = {
     context.expectAtMost(0, "app apply takes no arguments, only --file");
     const { flags } = context;
     const { client, plan } = await connectAndPlan(context, await readWanted(context), flags.boolean("prune"));
-    const difference = differenceOf(plan);
-    // The log of a CI job shows the difference too.
-    if (isJsonOutput(context)) context.warn(differenceText(difference).trimEnd());
-    else await context.out.write(differenceText(difference));
+    await showDifference(context, plan);
     if (flags.boolean("dry-run")) {
+      const difference = differenceOf(plan);
       for (const risk of plan.risks) context.warn(`Needs confirmation: ${risk}.`);
       await print(context, { ...difference, isApplied: false }, () => "");
       if (difference.hasChanges) throw new SilentExit(exitStatus.differs);
       return;
     }
-    const files = await carryOut(context, client, plan, "add --yes");
+    const { plan: applied, files } = await carryOut(context, client, plan, "add --yes");
+    if (applied !== plan) {
+      context.warn("Another command has changed these applications meanwhile. The difference was then:");
+      await showDifference(context, applied);
+    }
+    const difference = differenceOf(applied);
     const applications = difference.applications.map((entry) =>
       files.get(entry.user)?.isKept ? { ...entry, context: null } : entry,
     );
@@ -161,7 +185,9 @@ const create: Command = {
     const remedy = plan.changes[0]!.addsRole
       ? "add --yes"
       : "add --yes, or run `quorate app reissue` for a new file only";
-    const file = (await carryOut(context, client, plan, remedy)).get(user);
+    for (const notice of noticesOf(differenceOf(plan))) context.warn(notice);
+    const { plan: applied, files } = await carryOut(context, client, plan, remedy);
+    const file = files.get(user);
     if (path === undefined) return;
     const rows = wanted.permissions.map((permission) => [permission.type, describeKeys(permission)]);
     const permissions = wanted.permissions.map(({ type, key, rangeEndBytes }) => ({
@@ -170,7 +196,7 @@ const create: Command = {
       isPrefix: rangeEndBytes.length > 0,
     }));
     const isFileKept = file?.isKept ?? true;
-    const hasFile = !isFileKept || plan.changes[0]!.file?.isRequired === true;
+    const hasFile = !isFileKept || applied.changes[0]!.file?.isRequired === true;
     const usage = hasFile
       ? usageOf(user, path, isFileKept)
       : lines([`Kept the credentials of ${user}. For a new file, or after a revocation, run \`quorate app reissue\`.`]);
@@ -190,9 +216,16 @@ const exportFile: Command = {
     "Example: quorate app export --namespace staging/ > apps.yaml",
   async run(context) {
     const names = context.args.map((name) => checkName(name));
-    const declarations = await repeatable("read the applications", async () =>
-      exportDeclarations(context, await connectOutsideNamespace(context), names),
-    );
+    const declarations = await repeatable("read the applications", async () => {
+      const client = await connectOutsideNamespace(context);
+      const found = await exportDeclarations(context, client, names);
+      await warnOfOtherRoles(
+        context,
+        client,
+        [...found.keys()].map((name) => userOf(context, name)),
+      );
+      return found;
+    });
     // Unlike a report, a file is YAML in a pipe too.
     if (context.format === "json") await print(context, documentOf(declarations), () => "");
     else await context.out.write(formatDeclarations(declarations));
@@ -229,10 +262,12 @@ const reissue: Command = {
     if ((await prepareFile(context, client, request)).newPassword !== undefined)
       await confirmChanges(context, [`${user} gets a new password, so its earlier files stop working`], "add --yes");
     await using lock = await repeatable("lock the applications", () => lockNamespace(context, client));
+    requireLock(lock);
     // Another command may have replaced the file before this one had the lock.
     const file = await prepareFile(context, client, request);
     await resumable(`${action} ${user}`, lock, async () => {
       const deliver = await file.stage();
+      lock.check();
       if (file.newPassword !== undefined) await client.auth.users.changePassword(user, file.newPassword);
       await deliver();
     });
@@ -297,13 +332,19 @@ const list: Command = {
   summary: "Lists the applications in the namespace, with their permissions",
   async run(context) {
     context.expectAtMost(0, "app list takes no arguments");
-    const entries = (await listApplications(await context.client()))
+    const client = await context.client();
+    const entries = (await listApplications(client))
       .filter(({ user }) => user.startsWith(context.namespace))
       .map(({ user, permissions }) => ({
         user,
         role: rolePrefix + user,
         permissions: permissions.map(showPermission),
       }));
+    await warnOfOtherRoles(
+      context,
+      client,
+      entries.map(({ user }) => user),
+    );
     const rows = entries.flatMap(({ user, permissions }) =>
       permissions.length === 0 ? [[user, "", ""]] : permissions.map(({ type, keys }) => [user, type, keys]),
     );

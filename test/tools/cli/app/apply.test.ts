@@ -194,11 +194,11 @@ testEach("commands that run at once leave files that work", async () => {
 });
 
 /** Holds the lock of a namespace, starts an apply, and runs `meanwhile` while that waits. */
-async function applyAfter(meanwhile: () => Promise<unknown>, namespace: string, file: string) {
+async function applyAfter(meanwhile: () => Promise<unknown>, namespace: string, file: string, flags = "") {
   const mutex = new Mutex(cluster.root, lockNameOf(namespace));
   await using lock = await mutex.acquire();
   let hasEnded = false;
-  const waiting = apply(namespace, file).finally(() => (hasEnded = true));
+  const waiting = apply(namespace, file, flags).finally(() => (hasEnded = true));
   await waitFor("the command waits or ends", async () => hasEnded || (await mutex.inspect()).waiters.length > 0);
   await meanwhile();
   assert.equal(hasEnded, false, "the command waits for the lock");
@@ -248,13 +248,116 @@ testEach("the difference shows a range without an end in words", async () => {
   await assertUnchanged(10, /\+ read \*\n {2}\+ read \[z, <open ended>\n/, "e/", file, "--dry-run");
 });
 
-testEach("permissions can be changed while the store is full", async () => {
-  await mustApply("f/", "applications: { api: { keys: [a] } }");
+async function whileFull<Result>(work: () => Promise<Result>): Promise<Result> {
   const { memberId } = (await cluster.root.auth.status()).header;
   const alarm = { action: AlarmRequest_AlarmAction.ACTIVATE, alarm: AlarmType.NOSPACE, memberID: BigInt(memberId) };
   await cluster.root.raw.call(rpcMethods.maintenance.alarm, alarm);
-  const { status, stderr } = await apply("f/", "applications: { api: {} }", "--yes");
-  await cluster.must("alarm disarm");
+  try {
+    return await work();
+  } finally {
+    await cluster.must("alarm disarm");
+  }
+}
+
+testEach("permissions can be changed while the store is full", async () => {
+  await mustApply("f/", "applications: { api: { keys: [a] } }");
+  const { status, stderr } = await whileFull(() => apply("f/", "applications: { api: {} }", "--yes"));
   assert.match(stderr, /failed to lock the applications.*failed to store the declaration/s);
   assert.deepEqual([status, await exported("f/")], [0, { api: {} }]);
+});
+
+testEach("no credentials are written while the store is full", async () => {
+  await mustApply("g/", "applications: { api: {} }");
+  const stateOf = async () => [
+    readdirSync(cluster.dir),
+    readFileSync(fileOf("g-api"), "utf8"),
+    await cluster.must("app list --namespace=g/"),
+  ];
+  const before = await stateOf();
+  const results = await whileFull(() =>
+    Promise.all([
+      ...[1, 2].map(() => apply("g/", "applications: { api: { keys: [a] }, worker: {} }")),
+      cluster.run(`app create other --namespace=g/ --output=${fileOf("g-other")}`),
+      cluster.run(`app reissue api --namespace=g/ --output=${fileOf("g-api")} --yes`),
+    ]),
+  );
+  assert.deepEqual(await stateOf(), before);
+  for (const { status, stderr } of results) {
+    assert.match(stderr, /failed to lock the applications.*nothing was changed/s);
+    assert.equal(status, 1);
+  }
+  await using api = await connectWith(fileOf("g-api"));
+  await api.kv.put("services/api/a", "");
+});
+
+testEach("commands that are confirmed in advance all succeed when they run at once", async () => {
+  const create = (name: string, namespace: string) =>
+    cluster.must(`app create ${name} --queues=mails --yes --namespace=${namespace} --output=${fileOf(`all-${name}`)}`);
+  const names = ["a", "b", "c", "d"];
+  await Promise.all(names.map((name) => create(name, "c/")));
+  await Promise.all(names.map(() => create("same", "c/")));
+  const file = "applications: { e: { queues: [mails] }, f: { queues: [mails] } }";
+  await Promise.all([create("g", "c/"), ...names.map(() => mustApply("c/", file, "--yes"))]);
+  for (const path of [...[...names, "same", "g"].map((name) => `all-${name}`), "c-e", "c-f"].map(fileOf)) {
+    await using client = await connectWith(path);
+    await client.kv.put("mails/x", "");
+  }
+});
+
+testEach("a confirmed command shows the difference that it finds after the wait", async () => {
+  await mustApply("y/", "applications: { api: {} }");
+  const grant = () => cluster.root.auth.roles.grantPermission("app:y/api", "readwrite", "y/other");
+  const { status, stdout, stderr } = await applyAfter(grant, "y/", "applications: { api: { keys: [a] } }", "--yes");
+  assert.match(stderr, /y\/api loses readwrite access to y\/other/);
+  assert.deepEqual(JSON.parse(String(stdout)).applications[0].revoked, [{ type: "readwrite", keys: "y/other" }]);
+  assert.deepEqual([status, await exported("y/")], [0, { api: { keys: ["a"] } }]);
+});
+
+testEach("every file is applied, and files that contradict each other change nothing", async () => {
+  const [a, b] = [join(cluster.dir, "a,1.yaml"), join(cluster.dir, "b.yaml")];
+  writeFileSync(a, "applications: { a: { keys: [a] }, both: {} }");
+  writeFileSync(b, "applications: { b: {}, both: {} }");
+  const flags = `-f ${a} -f ${b} --prune --yes`;
+  await mustApply("m/", "applications: { c: {} }", flags);
+  assert.deepEqual(await exported("m/"), { a: { keys: ["a"] }, b: {}, both: {}, c: {} });
+  await assertUnchanged(3, /a,1.yaml: it declares a differently than stdin/, "m/", "applications: { a: {} }", flags);
+  await assertUnchanged(128, /stdin can be read only once/, "m/", "applications: {}", "-f -");
+});
+
+testEach("a likely slip is reported, and applied as it is written", async () => {
+  const slips = [
+    ["api: { calls: [billing search] }", /"billing search" in calls .*missing comma/],
+    ["api: { calls: ['billing,search'] }", /"billing,search" in calls .*separator/],
+    ["api: { calls: [billing，search] }", /separator/],
+    ["api: { calls: [“billing”] }", /quotation mark/],
+    ["api: { calls: [billing\u200b] }", /invisible/],
+    ["api: { calls: [services/billing] }", /service prefix/],
+    ["api: { keys: [w/data] }", /namespace/],
+    ["api: { ranges: [{ access: read, prefix: data/* }] }", /not a wildcard/],
+    ["api worker: {}", /"api worker"/],
+    ["x-common: {}", /top level/],
+  ] as const;
+  for (const [entry, message] of slips) {
+    const { status, stdout, stderr } = await apply("w/", `applications: { ${entry} }`, "--dry-run");
+    assert.match(stderr, message);
+    assert.deepEqual([status, JSON.parse(String(stdout)).warnings.length], [10, 1], entry);
+  }
+  assert.deepEqual(JSON.parse(String((await apply("w/", shop, "--dry-run")).stdout)).warnings, []);
+  const { stderr } = await cluster.run(`app create api --namespace=w/ --calls=a;b --output=${fileOf("w-api")}`);
+  assert.match(stderr, /separator/);
+  assert.deepEqual(await exported("w/"), { api: { calls: ["a;b"] } });
+});
+
+testEach("a role that was granted by hand is reported, and never revoked", async () => {
+  const file = "applications: { api: {} }";
+  await mustApply("x/", file);
+  await cluster.root.auth.users.grantRole("x/api", "root");
+  const notice = /x\/api also has the role root.*quorate user revoke-role x\/api root/;
+  const dryRun = await apply("x/", file, "--dry-run");
+  assert.deepEqual([dryRun.status, JSON.parse(String(dryRun.stdout)).applications[0].otherRoles], [0, ["root"]]);
+  assert.match(String((await apply("x/", file, "--dry-run -w simple")).stdout), notice);
+  assert.match((await apply("x/", "applications: { api: { keys: [a] } }", "--prune --yes")).stderr, notice);
+  for (const command of [`create api --yes --output=${fileOf("x-api")}`, "export", "list"])
+    assert.match((await cluster.run(`app ${command} --namespace=x/`)).stderr, notice, command);
+  assert.deepEqual((await cluster.root.auth.users.get("x/api")).roles, ["app:x/api", "root"]);
 });

@@ -11,9 +11,16 @@ test("the ways to write a declaration give the same result", () => {
     JSON.stringify({ applications: expected }, null, "\t"),
     "---\r\napplications:\r\n  api:\r\n    calls:\r\n    - b # billing\r\n    - a\r\n    - b\r\n    locks:\r\n  idle:\r\n",
     "applications:\n  api:\n    <<: { calls: [a, b] }\n  idle: { locks: [] }\n",
+    "x-common: &common\n  calls: [a, b]\napplications:\n  api:\n    <<: *common\n  idle: { x-owner: ann }\n",
+    "x-calls: &calls [b]\napplications:\n  api:\n    calls: [*calls, a]\n  idle:\n",
   ])
     assert.deepEqual(parse(text), expected);
   assert.deepEqual(parse("applications: { a: &both { locks: [x] }, b: *both }").b, { locks: ["x"] });
+});
+
+test("a prefix may have its final slash", () => {
+  const { api } = parse("applications: { api: { plain-config: [config/shop/], keys: [data/, data] } }");
+  assert.deepEqual(api, { "plain-config": ["config/shop"], keys: ["data"] });
 });
 
 test("an export reads back exactly, whatever its names look like", () => {
@@ -36,7 +43,10 @@ test("a mistake is rejected with its place and its cause", () => {
     [app("queue: [a]"), /applications.api: unknown field "queue"; did you mean queues\?/],
     [app("calls: a b"), /api.calls: expected a list/],
     [app("calls: [a, 007]"), /api.calls\[1\]: expected text; quote/],
-    [app("keys: [data/]"), /neither starts nor ends with a slash/],
+    [app("locks: [data/]"), /neither starts nor ends with a slash/],
+    [app("keys: [data//]"), /neither starts nor ends with a slash/],
+    [app("plain-config: [/]"), /neither starts nor ends with a slash/],
+    ["x-common: { applications: { api: {} } }", /it declares no applications/],
     [app("keys: [data/*]"), /not a wildcard/],
     [app("catalog: [shop]"), /followed by \*/],
     [app("ranges: [{ prefix: a }]"), /ranges\[0\]: expected access/],
