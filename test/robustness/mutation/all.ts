@@ -1,5 +1,6 @@
 import { abuseMutants } from "./abuse.ts";
 import { appMutants } from "./apps.ts";
+import { commandMutants } from "./commands.ts";
 import { consoleMutants } from "./console.ts";
 import { discoveryMutants } from "./discovery.ts";
 import { copyMutants, membershipMutants } from "./membership.ts";
@@ -22,6 +23,7 @@ import { watchMutants } from "./watch.ts";
 export const allMutants: readonly Mutant[] = [
   ...abuseMutants,
   ...appMutants,
+  ...commandMutants,
   ...consoleMutants,
   ...walMutants,
   ...discoveryMutants,

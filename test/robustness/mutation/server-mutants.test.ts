@@ -5,6 +5,7 @@ import { copyFileSync, mkdirSync } from "node:fs";
 import { test } from "node:test";
 import { isLongRun } from "../../support/iterations.ts";
 import { appMutants } from "./apps.ts";
+import { commandMutants } from "./commands.ts";
 import { consoleMutants } from "./console.ts";
 import { mutateEach } from "./mutate.ts";
 import { moveMutants, pkiMutants, renewalMutants } from "./pki.ts";
@@ -91,6 +92,7 @@ const killers: readonly (readonly [mutant: string, file: string, test: string])[
   ["restore/forced-without-data", "server/backup/force-fence", "data that does not list the member"],
   ["restore/forced-changes-lineage", "server/backup/force-fence", "the lineage continues"],
   ...appMutants.map(({ name, killedBy: [file, title] }) => [name, `tools/cli/app/${file}`, title] as const),
+  ...commandMutants.map(({ name, killedBy: [file, title] }) => [name, `tools/cli/${file}`, title] as const),
   ...consoleMutants.map(({ name, killedBy: [file, title] }) => [name, `tools/console/${file}`, title] as const),
   ...startMutants.map(({ name, killedBy: [file, title] }) => [name, `server/lifecycle/${file}`, title] as const),
   ...renewalMutants.map(({ name }) => [name, "server/pki/applications", "a member renews only a current"] as const),

@@ -273,7 +273,7 @@ test("cert export writes a password only to the private file of variables", asyn
   const layout = { namespace: "prod/", servicePrefix: "none" };
   writeFileSync(file, JSON.stringify({ version: 1, endpoints: ["127.0.0.1:1", "127.0.0.1:2"], ...layout, ...login }));
   mkdirSync(dir);
-  writeFileSync(join(dir, "etcd.env"), "OLD=1\n", { mode: 0o644 });
+  writeFileSync(join(dir, "etcd.env"), "", { mode: 0o644 });
   const { status, stdout, stderr } = await runInProcess(["cert", "export", file, dir]);
   assert.equal(status, 0, stderr);
   assert.doesNotMatch(stdout + stderr, /ecret/);

@@ -167,7 +167,7 @@ test("a join whose token was revoked before it fetched the CA keys continues wit
   await assert.rejects(cluster.start(node), /failed to fetch the CA keys.*revoked/);
   replica.proposeInternal = proposeInternal;
   assert(!node.pki.canSign);
-  const flags = [...node.flags, `--token=${await createToken(founder)}`];
+  const flags = node.flags.with(-1, `--token=${await createToken(founder)}`);
   node.member = (await cluster.start({ ...node, flags })).member;
   await waitFor("the member is promoted", () => !node.member!.replica.isLearner, 60_000);
 });

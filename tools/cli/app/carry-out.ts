@@ -143,6 +143,7 @@ async function checkFilesEarly(context: CommandContext, client: Client, plan: Pl
   try {
     await prepareFiles(context, client, plan);
   } catch (error) {
+    if (hasCode(error, "UNAVAILABLE", "TIMEOUT")) throw error;
     if (!(await isLocked(context, client)) && (await refreshPlan(context, client, plan)) === plan) throw error;
   }
 }

@@ -35,7 +35,7 @@ async function acquire(context: CommandContext, mutex: Mutex): Promise<HeldLock>
 
 /** Whether a command is changing the applications of the namespace, or was killed a moment ago while it did. */
 export async function isLocked(context: CommandContext, client: Client): Promise<boolean> {
-  return (await new Mutex(client, lockNameOf(context.namespace)).inspect(context.callOptions)).holder !== undefined;
+  return (await client.kv.count({ prefix: `${lockNameOf(context.namespace)}/` }, context.callOptions)) > 0;
 }
 
 /**

@@ -18,11 +18,13 @@ export function checkWritable(path: string): void {
   }
 }
 
-/** Returns the text of a file that a command may replace, or undefined if it does not exist. */
-export const readOutputFile = (path: string): Promise<string | undefined> =>
-  readFileIfExists(path).catch((cause: Error) => {
+/** Returns the text of a file that a command may replace, or undefined if it is missing or empty, so that nothing is lost. */
+export async function readOutputFile(path: string): Promise<string | undefined> {
+  const text = await readFileIfExists(path).catch((cause: Error) => {
     throw new CommandError(`failed to read ${path}: ${cause.message}`, exitStatus.io, { cause });
   });
+  return text === "" ? undefined : text;
+}
 
 /** Creates the error for an existing file, in an output directory, that is not the command's own earlier output. */
 export const cannotReplace = (what: string, reason: string, cause?: unknown): CommandError =>

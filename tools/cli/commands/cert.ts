@@ -76,8 +76,8 @@ async function checkIssuedFiles(
   } catch (cause) {
     throw cannotReplace(files.cert, foreign, cause);
   }
-  // Any managed CA counts, because a rotation may have replaced the one that signed it.
-  if (!held.issuer.split("\n").includes("O=Quorate")) throw cannotReplace(files.cert, foreign);
+  // The subject tells, because a rotation may have replaced the CA that signed it.
+  if (!held.subject.split("\n").includes("O=Quorate")) throw cannotReplace(files.cert, foreign);
   const { commonName } = certificateNames(held);
   if (commonName !== user) throw cannotReplace(files.cert, `it is the certificate of ${commonName}`);
 }
@@ -108,6 +108,9 @@ const issue: Command = {
       context.flags.boolean("renewable"),
     );
     await writePrivateFile(files.cacert, ca);
+    // The certificate marks the key as ours, so an interrupted first run must not leave the key alone. Later runs replace
+    // the certificate last, because programs reload when it changes.
+    if (!existsSync(files.cert)) await writePrivateFile(files.cert, cert);
     await writePrivateFile(files.key, key);
     await writePrivateFile(files.cert, cert);
     const endpoints = readEndpoints(dir.path);

@@ -162,7 +162,11 @@ function variantsOf({ flags = [] }: Command, args: readonly string[]): (readonly
   ];
   const positions = [...args.keys()].filter((index) => index < end && !args[index]!.startsWith("--"));
   return [
-    ...added.map((arg) => args.toSpliced(end, 0, arg)),
+    // A flag replaces that of the sample, because the parser would reject both before the command sees the value.
+    ...added.map((arg) => {
+      const own = args.findIndex((each) => arg.startsWith("--") && each.split("=")[0] === arg.split("=")[0]);
+      return own < 0 ? args.toSpliced(end, 0, arg) : args.with(own, arg);
+    }),
     ...positions.flatMap((index) => badTexts.map((text) => args.with(index, text))),
   ];
 }

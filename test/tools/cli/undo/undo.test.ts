@@ -206,9 +206,16 @@ for (const target of targets()) {
       const preview = await dryRun("--prefix=x/", `--to=${to}`);
       const other = join(server.dataDir, "other");
       writeFileSync(other, "unrelated");
-      assert.match((await apply(preview, `--plan-file=${other}`)).stderr, /not the plan of this undo/);
+      const applyWith = (path: string) =>
+        run(
+          preview.output.command
+            .replace(/--plan-file=\S+/, `--plan-file=${path}`)
+            .split(" ")
+            .slice(1),
+        );
+      assert.match((await applyWith(other)).stderr, /not the plan of this undo/);
       assert.equal(readFileSync(other, "utf8"), "unrelated");
-      assert.equal((await apply(preview, `--plan-file=${other}/plan`)).status, 6);
+      assert.equal((await applyWith(`${other}/plan`)).status, 6);
 
       await client.kv.compact(from);
       assert.match((await apply(preview)).stderr, /has been compacted, and nothing was written/);
