@@ -7,10 +7,10 @@ import { listEndpoints, parseAddress } from "./connection/address.ts";
 import { rememberContext } from "./connection/tls-source.ts";
 import { InvalidArgumentError } from "./errors.ts";
 import { sharedState } from "./internal/copies.ts";
+import { checkNamespace } from "./internal/namespace.ts";
 import { checkOptions } from "./internal/options.ts";
 import { parseServicePrefix } from "./internal/service-prefix.ts";
 import { decodeFile } from "./internal/text.ts";
-import { checkNamespace } from "./keys/namespace.ts";
 import type { ClientOptions } from "./options.ts";
 
 export { checkNamespace };

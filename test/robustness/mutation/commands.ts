@@ -14,7 +14,7 @@ export const commandMutants: readonly (Mutant & { readonly killedBy: readonly [f
   {
     name: "commands/unterminated-namespace-accepted",
     description: "A client accepts the namespace prod, which contains the keys of production/.",
-    file: "sdk/keys/namespace.ts",
+    file: "sdk/internal/namespace.ts",
     line: "if (override.isSet || !",
     broken: "if (true || !",
     killedBy: ["client/unterminated-namespaces", "connect needs the option"],

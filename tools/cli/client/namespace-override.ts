@@ -1,5 +1,5 @@
 // The flag with which a command accepts any namespace.
-import type { NamespaceOverride } from "../../../sdk/keys/namespace.ts";
+import type { NamespaceOverride } from "../../../sdk/internal/namespace.ts";
 import type { FlagValues } from "./flag-values.ts";
 import { allowUnterminatedFlag } from "./global-flags.ts";
 

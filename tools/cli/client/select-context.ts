@@ -3,7 +3,7 @@
 import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { type Context, clusterSettings, configDirOf, endpointsIn, readContext } from "../../../sdk/context.ts";
-import { checkNamespace } from "../../../sdk/keys/namespace.ts";
+import { checkNamespace } from "../../../sdk/internal/namespace.ts";
 import { badArguments } from "./command-error.ts";
 import type { Environment, FlagValues } from "./flag-values.ts";
 import { variablesOf } from "./global-flags.ts";

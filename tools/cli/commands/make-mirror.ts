@@ -2,7 +2,7 @@
 
 import { QuorateError } from "../../../sdk/index.ts";
 import { repeat, systemClock } from "../../../sdk/internal/clock.ts";
-import { checkNamespace } from "../../../sdk/keys/namespace.ts";
+import { checkNamespace } from "../../../sdk/internal/namespace.ts";
 import type { Command } from "../client/command.ts";
 import { badArguments } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";

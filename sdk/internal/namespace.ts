@@ -1,7 +1,6 @@
 // Decides which namespaces are accepted. A namespace is a plain key prefix, so `prod` contains the keys of `production/`.
 // No slash is ever added, because that would move the keys of running applications.
 import { InvalidArgumentError } from "../errors.ts";
-import { keyBytes, keyText } from "./keys.ts";
 
 /** The setting with which a user accepts any namespace, to reach the keys that are stored under it. */
 export interface NamespaceOverride {
@@ -23,7 +22,7 @@ function invalid(namespace: string, cause: string, override: NamespaceOverride |
  * @throws {InvalidArgumentError} It ends in a letter or a digit.
  */
 export function checkTerminated(namespace: string | Uint8Array, override: NamespaceOverride): void {
-  const text = keyText(keyBytes(namespace));
+  const text = typeof namespace === "string" ? namespace : Buffer.from(namespace).toString();
   // A mark is the accent or the vowel sign of a letter. With the flag `u`, V8 misses a final letter above U+FFFF.
   if (override.isSet || !/[\p{L}\p{M}\p{N}]$/v.test(text)) return;
   throw invalid(text, "it ends in a letter or digit, so it also contains the keys of every longer name", override);
