@@ -7,10 +7,13 @@ import { listEndpoints, parseAddress } from "./connection/address.ts";
 import { rememberContext } from "./connection/tls-source.ts";
 import { InvalidArgumentError } from "./errors.ts";
 import { sharedState } from "./internal/copies.ts";
+import { checkNamespace } from "./internal/namespace.ts";
 import { checkOptions } from "./internal/options.ts";
 import { parseServicePrefix } from "./internal/service-prefix.ts";
 import { decodeFile } from "./internal/text.ts";
 import type { ClientOptions } from "./options.ts";
+
+export { checkNamespace };
 
 export type Environment = { readonly [name: string]: string | undefined };
 
@@ -197,17 +200,4 @@ export function endpointsIn(context: Context, endpoints: string | readonly strin
   const isTls = context.endpoints.some((url) => url.startsWith("https:"));
   const urls = urlsOf(endpoints, isTls);
   return urls.every((url) => context.endpoints.includes(url)) ? urls : undefined;
-}
-
-/**
- * Returns `namespace`. The slash is not added, because the client's `namespace` option uses the same text unchanged.
- *
- * @throws {InvalidArgumentError} Unless it is empty or ends with a slash: `prod` would contain the keys of `production`.
- */
-export function checkNamespace(namespace: string): string {
-  if (namespace === "" || namespace.endsWith("/")) return namespace;
-  throw new InvalidArgumentError(
-    `invalid namespace ${JSON.stringify(namespace)}: a namespace is a key prefix, so it must end with a slash; ` +
-      `use ${JSON.stringify(`${namespace}/`)}`,
-  );
 }

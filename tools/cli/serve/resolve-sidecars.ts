@@ -3,7 +3,7 @@
 import { isIP } from "node:net";
 import { isLoopbackHost } from "../../../sdk/internal/loopback.ts";
 import { hostsOfUrls } from "../../../server/pki/pki-dir.ts";
-import { namespaceFlag, servicePrefixFlag } from "../client/global-flags.ts";
+import { allowUnterminatedFlag, namespaceFlag, servicePrefixFlag } from "../client/global-flags.ts";
 import type { Flag } from "../flag.ts";
 import { consoleFlags, registryFlags } from "../sidecar-flags.ts";
 import { readHostPort } from "./flag-value.ts";
@@ -49,9 +49,13 @@ function consoleOf(table: SettingsTable): Sidecar {
     !table.boolean("console-plaintext") &&
     !isLoopbackHost(readHostPort(table.string("console-addr"))?.host ?? "");
   const hosts = allowedHostsOf(table).filter((host) => host !== "*");
-  const flags = [...forward(table, "console", Object.values(consoleFlags)), `--allowed-hosts=${hosts.join()}`];
-  // The last value of a flag wins.
-  if (sharesCertificate) flags.push(...["cert-file", "key-file"].map((name) => `--${name}=${table.string(name)}`));
+  const shared: readonly Flag[] = sharesCertificate ? [consoleFlags.certFile, consoleFlags.keyFile] : [];
+  const own = Object.values(consoleFlags).filter((flag) => !shared.includes(flag));
+  const flags = [
+    ...forward(table, "console", own),
+    `--allowed-hosts=${hosts.join()}`,
+    ...shared.map(({ name }) => `--${name}=${table.string(name)}`),
+  ];
   return { name: "console", flags, listenerCount: 1 };
 }
 
@@ -61,6 +65,6 @@ function forward(table: SettingsTable, sidecar: Sidecar["name"], flags: readonly
     table.setting(own) === undefined ? [] : [`--${name}=${table.string(own)}`];
   return [
     ...[...flags, namespaceFlag].flatMap(({ name }) => pass(`${sidecar}-${name}`, name)),
-    ...pass(servicePrefixFlag.name, servicePrefixFlag.name),
+    ...[servicePrefixFlag, allowUnterminatedFlag].flatMap(({ name }) => pass(name, name)),
   ];
 }
