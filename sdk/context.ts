@@ -13,8 +13,6 @@ import { parseServicePrefix } from "./internal/service-prefix.ts";
 import { decodeFile } from "./internal/text.ts";
 import type { ClientOptions } from "./options.ts";
 
-export { checkNamespace };
-
 export type Environment = { readonly [name: string]: string | undefined };
 
 /** The contents of a context file, in JSON. A change that an older reader must not ignore needs a new field or version. */

@@ -1,8 +1,9 @@
 // The other environment of `config diff` and `config copy`.
 import { ConfigReleases } from "../../../recipes/internal.ts";
-import { checkNamespace } from "../../../sdk/context.ts";
+import { checkNamespace } from "../../../sdk/internal/namespace.ts";
 import { badArguments } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";
+import { namespaceOverrideOf } from "../client/namespace-override.ts";
 import { flag } from "../flag.ts";
 import { readKeys } from "./arguments.ts";
 
@@ -31,7 +32,7 @@ export async function openSource(context: CommandContext, name: string): Promise
     return undefined;
   }
   if (contextName === "") throw badArguments("invalid --source-context: the value is empty");
-  checkNamespace(namespace ?? "");
+  checkNamespace(namespace ?? "", namespaceOverrideOf(flags));
   const encryptionKeys =
     flags.string("source-encryption-keys-file") === ""
       ? readKeys(context)
