@@ -1,18 +1,9 @@
 // Checks values against what the applications have registered: their schemas and their keys.
 
 import type { ConfigIssue } from "../../config/config-error.ts";
-import {
-  type ConfigTree,
-  findPaths,
-  isTree,
-  type Path,
-  PathPatterns,
-  pathId,
-  pathText,
-  valueAt,
-} from "../../config/config-tree.ts";
+import { type ConfigTree, type Path, PathPatterns, pathId, pathText, valueAt } from "../../config/config-tree.ts";
 import type { WaitDeadline } from "../../internal/waiting.ts";
-import { encryptedPaths, isEncrypted, type Keyring, keyIdAt } from "./release-secrets.ts";
+import { encryptedPaths, type Keyring, keyIdAt } from "./release-secrets.ts";
 import { type DraftSnapshot, schemasInUse } from "./release-snapshot.ts";
 import { listIds } from "./release-status.ts";
 import type { SchemaVerdict } from "./schema-check.ts";
@@ -88,13 +79,6 @@ export async function validateValues(
     const cause = "the override replaces no value of the source, and no registered schema names it";
     const remedy = "check its spelling, or add it with `force` (--force)";
     objections.push({ path, message: `${cause}; ${remedy}` });
-  }
-  const settings = findPaths(plain, (value) => !isTree(value) || isEncrypted(value));
-  const unread = new PathPatterns(unknownToAll(verdicts));
-  if (settings.length > 0 && settings.every((path) => unread.has(path))) {
-    const cause = "no registered schema reads any setting of the release";
-    const effect = "which instances reject unless their source has `required: false`";
-    objections.push({ path: "", message: `${cause}, ${effect}; check the names, or use force` });
   }
   const message = "no registered schema has this key; check its spelling";
   return { objections, warnings: unknown.slice(0, maxWarnings).map((path) => ({ path: pathText(path), message })) };

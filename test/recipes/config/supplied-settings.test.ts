@@ -252,7 +252,7 @@ test("settings that the schema does not read never replace the lastGood file", a
   assert.deepEqual([running.current.db.host, restarted.current.db.host], ["stored", "stored"]);
 });
 
-test("a release of which no registered schema reads a setting needs force, and instances reject it", async () => {
+test("an instance rejects a release of which its schema reads no setting", async () => {
   const releases = new ConfigReleases(client, "releases/unread");
   await releases.publish({ db: { host: "stored" } });
   await using config = await loadConfig({
@@ -260,8 +260,7 @@ test("a release of which no registered schema reads a setting needs force, and i
     sources: [releaseSource(client, "releases/unread")],
     logger: silent,
   });
-  await assert.rejects(releases.publish({ shop: { db: { host: "nested" } } }), /no registered schema reads any/);
-  await releases.publish({ retired: 1 }, { force: true });
+  await releases.publish({ shop: { db: { host: "nested" } } });
   await waitFor("the release is rejected", () => config.rejection !== undefined);
   assert.equal(config.current.db.host, "stored");
 });
