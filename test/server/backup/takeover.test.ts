@@ -6,7 +6,7 @@ import { type AddressInfo, createServer } from "node:net";
 import { join } from "node:path";
 import { describe, test } from "node:test";
 import { setImmediate as nextTurn } from "node:timers/promises";
-import { Mutex } from "../../../recipes/index.ts";
+import { Mutex, Topic } from "../../../recipes/index.ts";
 import { StoreGuard } from "../../../sdk/call/store-guard.ts";
 import { connect, StoreMismatchError } from "../../../sdk/index.ts";
 import { backupNameOf } from "../../../server/backup/location.ts";
@@ -22,6 +22,7 @@ import {
   openRestoreFence,
   writeRestoreRecord,
 } from "../../../server/lifecycle/bootstrap/restore-fence.ts";
+import { startTestServer } from "../../../server/testing/index.ts";
 import { quorate, startLocalSite } from "../../robustness/disaster/local-site.ts";
 import { freePorts } from "../../support/free-ports.ts";
 import { LocalCluster } from "../../support/local-cluster.ts";
@@ -118,6 +119,26 @@ describe("snapshot restore", { concurrency: true }, () => {
     await (await new Mutex(client, "lock", { session: { ttl: "100s" } }).acquire()).release();
     await site.backUp(0n);
     assert.match((await restore(skip)).text, /2 revoked as sessions.*1 kept.*waits 111 s/s);
+  });
+
+  test("keeps the messages of a topic, and does not wait for them", async (t) => {
+    await using source = await startTestServer();
+    await using client = await connect(source.endpoint);
+    const topic = new Topic(client, "topics/prices", { retention: "24h" });
+    await using reader = topic.read({ name: "index" });
+    await reader.ready;
+    await topic.publish("unread");
+    const [file, dataDir] = [join(tempDir(t), "backup.db"), join(tempDir(t), "data")];
+    await quorate("snapshot", "save", file, `--endpoints=${source.endpoint}`);
+    const restore = (...flags: string[]) => quorate("snapshot", "restore", file, "--skip-old-cluster-check", ...flags);
+    assert.match(await restore(`--data-dir=${dataDir}`), /0 revoked as sessions.* 1 kept.*waits 67 s/s);
+
+    const atOnce = `${dataDir}-at-once`;
+    await restore(`--data-dir=${atOnce}`, "--max-session-ttl=0");
+    await using member = await startLocalMember(atOnce);
+    await using restored = await connect(member.clientUrls[0]!);
+    await using resumed = new Topic(restored, "topics/prices").read({ name: "index" });
+    assert.equal((await resumed.next()).value?.value, "unread");
   });
 
   test("lists the users that it brings back, whether or not auth is enabled", async (t) => {

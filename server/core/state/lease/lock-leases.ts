@@ -11,13 +11,16 @@ import type { LeaseStore } from "./lease-store.ts";
 const batchEvents = 500;
 const eventsEnd = eventKeyOf(revisionEnd, 0);
 
+/** The message of a topic names its lease too, but that lease only limits its retention; see recipes/topic/topic.ts. */
+const topicMessage = /\/messages\/n-[0-9a-f]+-[0-9a-f]{16}(?:@\d+)?$/;
+
 /**
  * The keys of locks, elections and semaphores, etcd's and ours, have a segment with their lease ID in hexadecimal. Short,
  * explicitly chosen IDs also occur in unrelated keys, which must not be deleted.
  */
 export function isLockKey(key: string, lease: bigint): boolean {
   const id = lease.toString(16);
-  return id.length >= 12 && key.includes(id);
+  return id.length >= 12 && key.includes(id) && !topicMessage.test(key);
 }
 
 /**
