@@ -33,6 +33,7 @@ export interface BackupSchedulerOptions {
   readonly takeSnapshot: (signal: AbortSignal) => Promise<Snapshot & { readonly revision: number }>;
   /** Changes whenever a user, a role, a quota or a cluster setting such as the encrypted CAs does. */
   readonly credentialsVersion: () => string;
+  readonly currentRevision: () => number;
   readonly ledger: BackupLedger;
   /** Set if the location is on the data volume. */
   readonly space: LocalSpace | undefined;
@@ -148,13 +149,17 @@ export class BackupScheduler {
     return this.#isCurrent(this.#verifiedMs) || this.#isCurrent(this.#options.ledger.last?.createdAtMs);
   }
 
-  /** A backup with outdated credentials would lock clients out after a restore, or admit revoked ones. */
+  /**
+   * A backup with outdated credentials would lock clients out after a restore, or admit revoked ones. And the first backup of
+   * a cluster is empty, which the sparse default schedule would leave as the only one for hours.
+   */
   #isExtraDue(): boolean {
-    const { ledger, clock, credentialsVersion } = this.#options;
+    const { ledger, clock, credentialsVersion, currentRevision, space } = this.#options;
     const { last } = ledger;
     if (last?.credentials === undefined || clock.nowMs() < this.#extraAtMs) return false;
     // Within the same second, the new backup could get the name of the last one.
     if (Math.floor(clock.wallMs() / 1000) * 1000 === last.createdAtMs) return false;
+    if (space !== undefined && currentRevision() >= 2 * last.revision) return true;
     return ![last.credentials, this.#savedCredentials].includes(credentialsVersion());
   }
 

@@ -129,10 +129,9 @@ function networkOf(
         signal,
         listen: (onHello) => listen({ onHello, onNewMember: async () => stillStarting }),
       }),
-    // Members that share their CAs run in containers, and have no rejoin file that outlives their volumes.
     findBootstrapObstacle: async () =>
       (await findClusterRecord(config.statefulSet)) ??
-      (config.pki?.sharedCaDir === undefined ? undefined : findEarlierBackups(config, signal)),
+      (mayHaveOnlyBackups(config) ? findEarlierBackups(config, signal) : undefined),
     beforeFirstStart: async () => {
       await checkOwnPeerUrls(config);
       // If the restore fails and its flag is removed, no empty cluster may take its place.
@@ -173,3 +172,10 @@ async function checkOwnPeerUrls(config: MemberConfig): Promise<void> {
   if (listenPeerUrls.join() === "http://localhost:2380" && !areLoopback(advertised))
     throw fail(`this member advertises ${advertised.join()}, but listens only on ${listenPeerUrls.join()}`);
 }
+
+/**
+ * Whether backups may be the only sign of an earlier cluster. Members that share their CAs run in containers, and have no rejoin
+ * file that outlives their volumes. A single member without managed certificates has neither peers nor a PKI directory.
+ */
+const mayHaveOnlyBackups = ({ pki, backup, initialCluster }: MemberContext["config"]): boolean =>
+  pki === undefined ? backup?.isLocal === true && initialCluster.length === 1 : pki.sharedCaDir !== undefined;

@@ -84,6 +84,7 @@ export async function startScheduledBackups(
     },
     takeSnapshot: async (signal) => ({ ...(await snapshots.take(signal)), revision: sealedRevision }),
     credentialsVersion: () => credentialsVersionOf(machine),
+    currentRevision: () => machine.mvcc.currentRevision,
     ledger,
     space: backupSpace,
   });

@@ -12,7 +12,7 @@ import { systemEnv } from "../../server/lifecycle/system-env.ts";
 import { type OpenMember, startMemberOn } from "../../server/server.ts";
 import { resolveConfig } from "../../tools/cli/serve/resolve-config.ts";
 import { runInProcess } from "../tools/cli/run-program.ts";
-import { type MemberSpec, memberFlags, planMembers } from "./members.ts";
+import { type MemberSpec, memberFlags, planMembers, withoutBackups } from "./members.ts";
 import { waitFor } from "./wait.ts";
 
 /** Follows the system clock. Skipping fires only the timers of background tasks, not those of Raft and requests. */
@@ -107,7 +107,7 @@ export class LocalCluster implements AsyncDisposable {
   /** Starts a stopped member. `flags` replaces the flags of the cluster. */
   async start(index: number, flags = this.#flags): Promise<void> {
     const own = typeof flags === "function" ? flags(index) : flags;
-    const resolved = await resolveConfig([...memberFlags(this.#specs[index]!), ...own], {});
+    const resolved = await resolveConfig([...memberFlags(this.#specs[index]!), ...withoutBackups(own)], {});
     assert(resolved.kind === "config", JSON.stringify(resolved));
     const logger: Logger = {
       log: (_level, message, fields = {}) => {

@@ -5,6 +5,7 @@ import { join } from "node:path";
 import { type Logger, silentLogger } from "../../server/lib/logger.ts";
 import { type RunningMember, startMember } from "../../server/server.ts";
 import { resolveConfig } from "../../tools/cli/serve/resolve-config.ts";
+import { withoutBackups } from "./members.ts";
 
 /** Starts a member on ephemeral ports and resolves when it is ready. `more` lists additional flags. */
 export async function startLocalMember(
@@ -15,7 +16,7 @@ export async function startLocalMember(
 ): Promise<RunningMember> {
   const url = "http://127.0.0.1:0";
   const flags = ["--data-dir", dataDir, "--listen-client-urls", url, "--advertise-client-urls", url];
-  const resolved = await resolveConfig([...flags, "--listen-peer-urls", url, ...more], {});
+  const resolved = await resolveConfig([...flags, "--listen-peer-urls", url, ...withoutBackups(more)], {});
   assert(resolved.kind === "config");
   return startMember(resolved.config.member, { logger, onFailed });
 }

@@ -68,3 +68,10 @@ export function memberFlags(member: MemberSettings): string[] {
     `--listen-peer-urls=${member.listenPeerUrl ?? member.peerUrl}`,
   ];
 }
+
+/**
+ * Turns the default backups off, unless `flags` configure backups. They add entries to the log at times that a test does not
+ * control, and a thread to each start.
+ */
+export const withoutBackups = (flags: readonly string[] = []): readonly string[] =>
+  flags.some((flag) => /^--(backup-|max-backups)/.test(flag)) ? flags : [...flags, "--backup-location=none"];

@@ -5,7 +5,15 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { basename, join } from "node:path";
 import { test } from "node:test";
-import { identityFlags, type MemberPlan, type MemberSpec, memberFlags, memberNames, planCluster } from "./members.ts";
+import {
+  identityFlags,
+  type MemberPlan,
+  type MemberSpec,
+  memberFlags,
+  memberNames,
+  planCluster,
+  withoutBackups,
+} from "./members.ts";
 import { quorateProgram } from "./paths.ts";
 import { launch, mustRun, type TestProcess } from "./process.ts";
 import { programPath, requires } from "./requirements.ts";
@@ -63,10 +71,12 @@ export const quorateTarget = (script = quorateProgram): Target => createTarget("
 export const etcdTarget = (program = programPath("etcd")): Target => createTarget("etcd", program, []);
 
 function createTarget(name: "quorate" | "etcd", program: string, programArgs: readonly string[]): Target {
-  const start = (names: readonly string[], options: StartOptions): Promise<readonly ServerUnderTest[]> =>
-    startAll(async () =>
+  const start = (names: readonly string[], given: StartOptions): Promise<readonly ServerUnderTest[]> => {
+    const options = name === "quorate" ? { ...given, args: withoutBackups(given.args) } : given;
+    return startAll(async () =>
       (await planCluster(names)).map((member) => new ServerUnderTest(name, program, programArgs, options, member)),
     );
+  };
   return {
     name,
     start: async (options = {}) => (await start([options.name ?? "default"], options))[0]!,

@@ -54,7 +54,8 @@ export const lostQuorumAdvice = 'follow "Losing the quorum" in docs/operations/r
 export const recoveryAdvice =
   "If the other members have a quorum, replace this one: move the files in its --data-dir and --wal-dir to another " +
   "directory, and start it with --join and the peer URL of a running member (with auth or TLS, also with a --token " +
-  `from \`quorate token create\`, and without \`init\`). Otherwise ${lostQuorumAdvice}.`;
+  `from \`quorate token create\`, and without \`init\`). Otherwise ${lostQuorumAdvice}. ` +
+  'The only member of a cluster needs a backup; see "Default backups" in docs/operations/backup.md.';
 
 /** A file that the member has written is missing. The member can be repaired; see bootstrap/repair.ts. */
 export class MissingDataError extends StartError {

@@ -8,7 +8,9 @@ import { currentGeneration } from "../../../server/core/storage/generations.ts";
 import { systemDisk } from "../../../server/lib/system/system-disk.ts";
 import { startTestServer } from "../../../server/testing/index.ts";
 import { resolveConfig } from "../../../tools/cli/serve/resolve-config.ts";
-import { quorateTarget } from "../../support/server-under-test.ts";
+import { planMembers } from "../../support/members.ts";
+import { createMember } from "../../support/server-under-test.ts";
+import { tempDir } from "../../support/temp-dir.ts";
 import { waitFor } from "../../support/wait.ts";
 import { runInProcess } from "../../tools/cli/run-program.ts";
 import { asRoot, ManagedCluster, type Node, untilVoter } from "../pki/managed-cluster.ts";
@@ -39,15 +41,28 @@ test("backups are local by default, and `none` turns them off", async () => {
   }
 });
 
-test("a member without any flag saves a backup, and a test server saves none", async () => {
-  await using member = await quorateTarget().start();
-  const dir = join(member.dataDir, "backups");
-  await waitFor("the member has a backup", () => existsSync(dir) && readdirSync(dir).some(parseBackupName));
+test("a test server saves no backups", async () => {
   await using server = await startTestServer();
   assert.doesNotMatch(
     await (await fetch(`${server.endpoint}/metrics`)).text(),
     /^quorate_backup_interval_seconds [^0]/m,
   );
+});
+
+test("a new member soon has a backup with its first writes, and does not start empty beside it", async (t) => {
+  const [spec] = await planMembers(tempDir(t), 1);
+  const { dataDir } = spec;
+  await using member = createMember(spec);
+  await member.start();
+  const dir = join(dataDir, "backups");
+  const hasBackupAt = (revision: number) => () =>
+    existsSync(dir) && readdirSync(dir).some((name) => parseBackupName(name)?.revision === revision);
+  await waitFor("the member has an empty backup", hasBackupAt(1));
+  await runInProcess(["put", "a", "1", `--endpoints=${member.endpoint}`]);
+  await waitFor("the member has a backup with the key", hasBackupAt(2), 60_000, 100);
+  await member.stop();
+  rmSync(join(dataDir, "member"), { recursive: true });
+  await assert.rejects(member.start(), /an earlier cluster has saved/);
 });
 
 test("a join command repeats the choice of backups, but not a member's own directory", async () => {
