@@ -5,16 +5,7 @@ import { codecs } from "../config/releases/release-layout.ts";
 import { lenientText } from "../ownership/contenders.ts";
 import { stateMarker } from "../registry/records/state-record.ts";
 import { classifyKey } from "./key-classifier.ts";
-import {
-  instanceOf,
-  isHolder,
-  type Place,
-  type RecipeKind,
-  recipeName,
-  recipes,
-  recordForms,
-  type Tie,
-} from "./record-table.ts";
+import { instanceOf, isHolder, type RecipeKind, recipeName, recipes, recordForms, type Tie } from "./record-table.ts";
 
 /** One queue, configuration and so on. */
 export interface RecipeRef {
@@ -29,7 +20,7 @@ export interface RecordMatch extends RecipeRef {
   readonly needsProof: boolean;
   readonly isSelfContained: boolean;
   /** Returns why the record would lose its meaning if it were copied here. */
-  tieAt(place: Omit<Place, "name">): Tie | undefined;
+  tieAt(isRenamed: boolean): Tie | undefined;
 }
 
 export interface RawKey {
@@ -50,15 +41,18 @@ const sessionRecord: RecordMatch = {
   tieAt: () => "lease",
 };
 
-/** Returns `undefined` for plain data. */
-export function matchRecord({ key, value, leaseId }: RawKey): RecordMatch | undefined {
+/**
+ * Returns `undefined` for plain data. The name of the result includes `namespace`, which can end anywhere in a record's key.
+ */
+export function matchRecord(namespace: string, { key: relative, value, leaseId }: RawKey): RecordMatch | undefined {
+  const key = namespace + relative;
   if (leaseId !== 0n) return isOfSession({ key, value, leaseId }) ? sessionRecord : undefined;
   for (const { recipe, part, layout, hasContent, needsProof = false, isSelfContained = false, tieAt } of recordForms) {
     const groups = layout.exec(key)?.groups;
     if (groups === undefined || !hasContent(value)) continue;
     const storedName = groups["name"] + (groups["suffix"] ?? "");
     const name = recipeName(recipe, storedName);
-    const tieOfMatch: RecordMatch["tieAt"] = (place) => tieAt?.({ ...place, name }, value, key);
+    const tieOfMatch: RecordMatch["tieAt"] = (isRenamed) => tieAt?.({ name, namespace, isRenamed }, value, key);
     return { recipe, name, storedName, part, needsProof, isSelfContained, tieAt: tieOfMatch };
   }
   return undefined;

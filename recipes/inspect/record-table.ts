@@ -3,7 +3,6 @@
 // A record is identified by its layout and its content. If its content is the application's, or could be plain data, it
 // counts only beside the records that prove its recipe; see `Recipe.proofs`.
 
-import type { KeyRange } from "../../sdk/index.ts";
 import { parseFields } from "../../sdk/internal/json-fields.ts";
 import { codecs } from "../config/releases/release-layout.ts";
 import { decodeKind, decodePeriod, jobKeys } from "../jobs/job-records.ts";
@@ -24,12 +23,14 @@ export type RecipeKind =
   | "application"
   | "session";
 
-export type Keys = string | KeyRange;
+/** A key, a prefix or a range, including any namespace. */
+export type Keys = string | { readonly prefix: string } | { readonly from: string; readonly to: string };
 
 /** Where a record is written. */
 export interface Place {
-  /** The name of the recipe, without the namespace. */
+  /** The name of the recipe, including the namespace. */
   readonly name: string;
+  /** That of the writer, which need not be that of the recipe's users. */
   readonly namespace: string;
   /** Whether the record had another name before. Otherwise the start of `name` may be the namespace of its users. */
   readonly isRenamed: boolean;
@@ -58,6 +59,8 @@ export interface RecordForm {
 interface Recipe {
   /** The records that are not self-contained. Among them may be those of other names, and plain data. */
   readonly keysOf: (name: string) => readonly Keys[];
+  /** The further names under which the state that belongs to the records of `name` can be stored. */
+  readonly otherNamesOf?: (name: string) => readonly string[];
   /** Each set of parts shows that the recipe exists. So does any part that needs no proof. */
   readonly proofs?: readonly (readonly string[])[];
   /** Where to look for such parts. The first key of each range is enough. */
@@ -91,10 +94,10 @@ export const instanceOf = (value: Uint8Array) =>
   startsWith(value, '{"Op":') ? readEndpoint(value)?.instance : undefined;
 
 /** A secret decrypts only in the configuration that its header names; see release-secrets.ts. */
-function tieOfSecrets({ namespace, name }: Place, value: Uint8Array): Tie | undefined {
+function tieOfSecrets({ name }: Place, value: Uint8Array): Tie | undefined {
   const headers = [...text(value).matchAll(/"\$jwe":"([\w-]+)\./g)].map(([, header]) => header!);
   const names = headers.map((header) => parseFields(Buffer.from(header, "base64url").toString())["absoluteName"]);
-  return names.some((found) => found !== undefined && found !== namespace + name) ? "name" : undefined;
+  return names.some((found) => found !== undefined && found !== name) ? "name" : undefined;
 }
 
 /** The `go` layout puts `__` before the name of a queue, and so after its namespace. */
@@ -119,8 +122,8 @@ const tieOfState = ({ isRenamed }: Place, _: Uint8Array, key: string): Tie | und
 function tieOfId(place: Place, value: Uint8Array, key: string): Tie | undefined {
   const item = text(value);
   const owner = recipeName("queue", /^(.+?)\/(?:\/|\d{5}\/\d{16}=[^/]+$)/s.exec(item)?.[1] ?? item);
-  const isOwn =
-    (place.namespace + place.name).endsWith(owner) && !(place.isRenamed && owner.length < place.name.length);
+  const { name, namespace, isRenamed } = place;
+  const isOwn = name.endsWith(owner) && !(isRenamed && namespace.length + owner.length < name.length);
   return isOwn ? tieOfState(place, value, key) : "name";
 }
 
@@ -145,6 +148,7 @@ export const recipes: { readonly [Kind in RecipeKind]: Recipe } = {
   },
   queue: {
     keysOf: (name) => [{ prefix: `${name}//` }, digitRange(name)],
+    otherNamesOf: stateNamesOf,
     // Go's producers write no marker.
     proofs: [["goTail", "item"]],
     proofKeysOf: (name) => [
@@ -157,7 +161,9 @@ export const recipes: { readonly [Kind in RecipeKind]: Recipe } = {
     keysOf: (name) => [`${name}/published/count`, { prefix: `${name}/readers/` }, { prefix: `${name}/counts/` }],
     proofs: [["position", "count"]],
     proofKeysOf: (name) => recipes.topic.keysOf(name),
-    remedy: "A reader without a position starts where its option `from` says, and `quorate topic skip` moves one on",
+    remedy:
+      "Leave out the keys of its readers, which then start where their option `from` says. " +
+      "To move a reader on, use `quorate topic skip`",
   },
   job: { keysOf: (name) => [name, ...jobKeys(name)], remedy: "Use the `quorate job` commands" },
   "one-time task": { keysOf: () => [], remedy: "To run the task again, delete the key" },

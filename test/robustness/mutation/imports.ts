@@ -14,7 +14,7 @@ export const importMutants: readonly (Mutant & { readonly killedBy: string })[] 
     name: "import/ignores-ties",
     description: "A secret is imported under a name for which it was not encrypted.",
     file: "recipes/inspect/record-table.ts",
-    line: "found !== undefined && found !== namespace + name",
+    line: "found !== undefined && found !== name",
     broken: "false",
     killedBy: "importing a configuration with a secret",
   },

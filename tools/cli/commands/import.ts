@@ -123,13 +123,16 @@ async function checkEntries(
 ): Promise<{ readonly preview: ImportResult } & Pick<Pass, "recipes">> {
   // This sends every value, so it also finds one that is too large for the cluster.
   const preview = await runPass(context, entries, { recipes: [] });
-  const { recipes, refusals } = await judgeRecords(await context.client(), preview.tallies, context.callOptions);
-  if (context.flags.boolean("plain-only"))
+  const options = { isPlainOnly: context.flags.boolean("plain-only"), call: context.callOptions };
+  const { recipes, refusals } = await judgeRecords(await context.client(), preview.tallies, options);
+  if (options.isPlainOnly)
     return { recipes, preview: recipes.length === 0 ? preview : await runPass(context, entries, { recipes }) };
   if (refusals.length === 0) return { recipes, preview };
   const others = refusals.slice(1, maxRefusals).map((refusal) => `Also, ${refusal}.`);
   if (refusals.length > maxRefusals) others.push(`${refusals.length - maxRefusals} more recipes are affected.`);
-  const remedy = "Nothing was written. To import only the keys that are no records, pass --plain-only.";
+  const remedy =
+    "Nothing was written. To import only the keys that are not records, pass --plain-only. " +
+    "To move a whole cluster, use `snapshot save` and `snapshot restore`.";
   throw inputError(path, lines([`${refusals[0]}.`, ...others]) + remedy);
 }
 

@@ -37,7 +37,10 @@ const tallySchema = recipeSchema.extend({
   created: z.int().nonnegative(),
   obstacle: z.object({ cause: z.enum(["different", "name", "revision", "lease"]), key: z.string() }).optional(),
 });
-const judgeSchema = z.object({ tallies: z.array(tallySchema).max(maxTalliesPerRequest) });
+const judgeSchema = z.object({
+  tallies: z.array(tallySchema).max(maxTalliesPerRequest),
+  isPlainOnly: z.boolean().default(false),
+});
 const applySchema = z.object({ revision: revisionSchema });
 
 export const transferRoutes: readonly Route[] = [
@@ -67,7 +70,8 @@ async function preview({ client, body, signal }: RequestContext): Promise<Import
 }
 
 function judge({ client, body, signal }: RequestContext): Promise<RecordVerdict> {
-  return judgeRecords(client, validate(judgeSchema, body).tallies, { signal });
+  const { tallies, isPlainOnly } = validate(judgeSchema, body);
+  return judgeRecords(client, tallies, { isPlainOnly, call: { signal } });
 }
 
 async function apply({ client, body, signal }: RequestContext): Promise<ImportResponse> {

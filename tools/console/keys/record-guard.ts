@@ -49,7 +49,9 @@ export async function readPartialRecipe(
   const { items } = await client.kv.list(rangeOf(spanOf(prefix)), { codec: bytesCodec, limit: 1, signal });
   const record = items[0] && (await identifyRecord(client, items[0], { signal }));
   if (record === undefined || record.isSelfContained) return undefined;
-  return prefix.length > Buffer.byteLength(`${record.storedName}/`) ? record : undefined;
+  return Buffer.byteLength(client.namespace) + prefix.length > Buffer.byteLength(`${record.storedName}/`)
+    ? record
+    : undefined;
 }
 
 /** @throws {ApiError} `INVALID` unless the user has seen that the deletion concerns `record`. */

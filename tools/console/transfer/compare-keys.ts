@@ -74,8 +74,8 @@ async function compareAtOnce(client: Client, batch: readonly Entry[], options: C
       entry,
       kind: result.succeeded ? "same" : kindOf(stored, options),
       stored,
-      record: matchRecord({ key, value: entry.value, leaseId: entry.isLeased ? "unknown" : 0n }),
-      storedRecord: stored && matchRecord(stored),
+      record: matchRecord(client.namespace, { key, value: entry.value, leaseId: entry.isLeased ? "unknown" : 0n }),
+      storedRecord: stored && matchRecord(client.namespace, stored),
     };
   });
   return { compared, revision: Number(revision) };

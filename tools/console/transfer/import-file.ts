@@ -51,7 +51,8 @@ function readOwn(text: string, format: TransferFormat, options: ImportFileOption
   const entries: Entry[] = [];
   let end: number | undefined;
   for (let [at, line] = [0, 1]; at < text.length;) {
-    const chunk = text.slice(at, text.indexOf(boundary, at + chunkLength) + 1 || text.length);
+    // The first chunks are small, so that a file of another kind is refused at once.
+    const chunk = text.slice(at, text.indexOf(boundary, at + Math.min(at + 1024, chunkLength)) + 1 || text.length);
     const read = readEntries(chunk, format, line);
     for (const entry of read.entries) entries.push(entry);
     if (read.end !== undefined) end = (end ?? 0) + read.end;

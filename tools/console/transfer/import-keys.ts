@@ -54,7 +54,7 @@ export async function importKeys(
   const counts = { new: 0, different: 0, same: 0, leased: 0, newer: 0 };
   const examples: ImportExample[] = [];
   const tallies = new Map<string, Tally>();
-  const records = new RecordRules(client, options);
+  const records = new RecordRules(options);
   const wanted = options.withLeased ? entries : entries.filter(({ isLeased }) => !isLeased);
   let [done, skippedRecords] = [entries.length - wanted.length, 0];
   let revision = Number.POSITIVE_INFINITY;
@@ -94,12 +94,12 @@ const startOf = (value: Uint8Array): string =>
 class RecordRules {
   readonly #isPlainOnly: boolean;
   readonly #known: ReadonlySet<string>;
-  readonly #place: Parameters<RecordMatch["tieAt"]>[0];
+  readonly #isRenamed: boolean;
 
-  constructor({ namespace }: Client, { recipes, isPlainOnly, isRenamed = false }: ImportOptions) {
+  constructor({ recipes, isPlainOnly, isRenamed = false }: ImportOptions) {
     this.#isPlainOnly = isPlainOnly;
     this.#known = new Set(recipes.map(recipeId));
-    this.#place = { namespace, isRenamed };
+    this.#isRenamed = isRenamed;
   }
 
   isSkipped({ record, storedRecord }: Compared): boolean {
@@ -107,18 +107,22 @@ class RecordRules {
   }
 
   talliesOf(one: Compared): readonly Tally[] {
-    const matches = one.kind === "leased" ? [] : [one.record, one.storedRecord];
-    return matches.flatMap(
+    return this.#affectedBy(one).flatMap(
       (match) => (match && tallyOf(match, one.kind === "same", this.#obstacleTo(one, match))) ?? [],
     );
   }
 
   /** @throws RecordRefusedError */
   check(one: Compared): void {
-    for (const match of [one.record, one.storedRecord]) {
+    for (const match of this.#affectedBy(one)) {
       const obstacle = this.#isCertain(match) ? this.#obstacleTo(one, match!) : undefined;
       if (obstacle !== undefined) throw new RecordRefusedError(describeObstacle(match!, obstacle));
     }
+  }
+
+  /** A leased key is not written. A record of the file still contradicts it, as an item does the retained ID of a finished one. */
+  #affectedBy({ kind, record, storedRecord }: Compared): readonly (RecordMatch | undefined)[] {
+    return kind === "leased" ? [record] : [record, storedRecord];
   }
 
   #isCertain(match: RecordMatch | undefined): boolean {
@@ -126,8 +130,8 @@ class RecordRules {
   }
 
   #obstacleTo({ entry, kind }: Compared, match: RecordMatch): Obstacle | undefined {
-    if (kind === "same" || kind === "leased") return undefined;
-    const cause = kind === "new" ? match.tieAt(this.#place) : "different";
+    if (kind === "same") return undefined;
+    const cause = kind === "new" ? match.tieAt(this.#isRenamed) : "different";
     return cause && { cause, key: keyName(entry.key) };
   }
 }

@@ -46,17 +46,17 @@ function refusal({ recipe, name }: RecipeRef, cause: string): string {
 export const describeObstacle = (recipe: RecipeRef, { cause, key }: Obstacle): string =>
   refusal(recipe, `${key.slice(0, maxNameLength)} ${causes[cause]}`);
 
-/** @param tallies Each sums up the whole file. */
+/** @param tallies Each sums up the whole file. With `isPlainOnly`, no record is written, so none is refused. */
 export async function judgeRecords(
   client: Client,
   tallies: readonly Tally[],
-  call: CallOptions,
+  { isPlainOnly, call }: { readonly isPlainOnly: boolean; readonly call: CallOptions },
 ): Promise<RecordVerdict> {
   const recipes: RecipeRef[] = [];
   const refusals: string[] = [];
   const judge = async (tally: Tally) =>
     (await confirmRecipe(client, tally, tally.parts, call))
-      ? { tally, problem: await findProblem(client, tally, call) }
+      ? { tally, problem: isPlainOnly ? undefined : await findProblem(client, tally, call) }
       : undefined;
   for await (const batch of batchesOf(tallies, { maxItems: maxConcurrentChecks, maxBytes: 0 }, () => 0)) {
     for (const found of await Promise.all(batch.map(judge))) {
@@ -70,10 +70,9 @@ export async function judgeRecords(
 }
 
 async function findProblem(client: Client, tally: Tally, call: CallOptions): Promise<string | undefined> {
-  const { recipe, storedNames, same, created, obstacle } = tally;
+  const { same, created, obstacle } = tally;
   if (obstacle !== undefined) return describeObstacle(tally, obstacle);
   if (created === 0) return undefined;
-  let stored = 0;
-  for (const storedName of storedNames) stored += await countRecords(client, { recipe, storedName }, same + 1, call);
+  const stored = await countRecords(client, tally, same + 1, call);
   return stored > same ? refusal(tally, "the cluster has others that the file lacks") : undefined;
 }

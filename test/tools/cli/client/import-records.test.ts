@@ -104,6 +104,13 @@ for (const [title, recipe] of Object.entries(recipeCases)) {
         await recipe.advance(client, "app/x", "production", step);
         for (const entries of [older, newer]) assert.equal(await tryImport(target, entries), false, `step ${step}`);
       }
+      // A namespace can end anywhere in the key of a record.
+      for (const namespace of ["env/app/", "env/app/x/", "env/services/app/x/"]) {
+        const relative = await source.entries(`--namespace=${namespace}`);
+        // What tells the items of Go's layout from plain keys is outside these namespaces.
+        if (relative.length === 0 || title.includes("Go's layout")) continue;
+        assert.equal(await tryImport(target, relative, `--namespace=${namespace}`), false, namespace);
+      }
       await client.close();
     });
 
@@ -182,6 +189,33 @@ test("keys that only have the names of records are plain", async (t) => {
     }
     assert.equal(await tryImport(cluster, entries), true);
   }
+});
+
+test("a role on the prefix of a singleton imports its records", async (t) => {
+  const { client, run } = await startCluster(t);
+  const { users, roles } = client.auth;
+  await roles.add("worker");
+  await roles.grantPermission("worker", "readwrite", { prefix: "jobs/one/" });
+  for (const name of ["root", "worker"]) {
+    await users.add(name, "password");
+    await users.grantRole(name, name);
+  }
+  await client.auth.enable();
+  const entry = JSON.stringify({ key: "jobs/one//job/history", value: '{"kind":"singleton","results":[]}' });
+  const { status, stderr } = await run(["import", "-", "--user=worker:password"], fileOf([entry]));
+  assert.equal(status, 0, stderr);
+});
+
+test("items are not imported over their retained IDs, or beside the state of Go's layout", async (t) => {
+  const cluster = await startCluster(t);
+  const retaining = new Queue(cluster.client, "retaining", { idRetention: "24h" });
+  await retaining.add("a", { id: "a" });
+  const earlier = await cluster.entries();
+  await (await retaining.take()).done();
+  assert.equal(await tryImport(cluster, earlier), false);
+
+  await new Queue(cluster.client, "go", { keyLayout: "go" }).add("own", { delay: "1h" });
+  assert.equal(await tryImport(cluster, ['{"key":"go/00100/0000000000000001","value":"foreign"}']), false);
 });
 
 test("a refusal names the commands for a configuration, and no value", async (t) => {

@@ -97,16 +97,21 @@ async function previewFile(upload: Upload, options: Options<ImportRequest>): Pro
     }
     for (const tally of response.tallies) addTally(tallies, tally);
   });
-  const { recipes, refusals } = await judge([...tallies.values()], upload.signal);
-  if (options.isPlainOnly !== true) return upload.show({ ...report, recipes, refusals });
+  const { isPlainOnly = false } = options;
+  const { recipes, refusals } = await judge([...tallies.values()], isPlainOnly, upload.signal);
+  if (!isPlainOnly) return upload.show({ ...report, recipes, refusals });
   // Only now is it known which further keys are records.
   if (recipes.length > 0) upload.show({ ...(await sendChunks(upload, path, { ...options, recipes })), recipes });
 }
 
-async function judge(tallies: readonly RecordTally[], signal: AbortSignal): Promise<RecordVerdict> {
+async function judge(
+  tallies: readonly RecordTally[],
+  isPlainOnly: boolean,
+  signal: AbortSignal,
+): Promise<RecordVerdict> {
   const verdicts: RecordVerdict[] = [];
   for (let at = 0; at < tallies.length; at += maxTalliesPerRequest) {
-    const request = { tallies: tallies.slice(at, at + maxTalliesPerRequest) };
+    const request = { tallies: tallies.slice(at, at + maxTalliesPerRequest), isPlainOnly };
     verdicts.push(await post<RecordVerdict>("/keys/import-records", request, { signal }));
   }
   return {
