@@ -74,22 +74,19 @@ export async function readPositions(
 function isOfAnotherHistory({ position, count }: Cursor, saved: KeyInfo, published: KeyInfo | undefined): boolean {
   // A position is stored after its revision.
   if (position >= saved.modRevision) return true;
-  // It has passed more messages than were counted, all before the first. If the counter was deleted, it is the newer key.
-  return (
-    published !== undefined &&
-    count > published.version &&
-    position < published.createRevision &&
-    published.createRevision <= saved.createRevision
-  );
+  // It has passed more messages than were counted. If the counter was deleted since the reader stored this, it is the newer key.
+  return published !== undefined && count > published.version && published.createRevision <= saved.modRevision;
 }
 
-export const storeCursor = (client: Client, topic: string, reader: string, { position, count }: Cursor) =>
-  client
+/** A reader that ran while the counter was deleted has a count that is too high. It stores none, so that it is estimated. */
+export function storeCursor(client: Client, topic: string, reader: string, { position, count }: Cursor) {
+  const storeCount = client
     .txn()
-    .then(
-      op.put(positionKey(topic, reader), String(position)),
-      op.put(countKey(topic, reader), `${position} ${count}`),
-    );
+    .if(compare(publishedKey(topic)).version("<", BigInt(count)))
+    .then(op.delete(countKey(topic, reader)))
+    .else(op.put(countKey(topic, reader), `${position} ${count}`));
+  return client.txn().then(op.put(positionKey(topic, reader), String(position)), storeCount.asOp());
+}
 
 interface Backlog {
   readonly revision: bigint;

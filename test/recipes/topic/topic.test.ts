@@ -41,6 +41,17 @@ eachTarget((world) => {
     }
   });
 
+  test("a reader rejects a copied position among the messages of this cluster", async () => {
+    const client = await world.connect();
+    const name = `${world.prefix()}copy`;
+    const topic = new Topic(client, name);
+    await topic.publish("first");
+    const position = await topic.publish("second");
+    await client.kv.put(`${name}/counts/index`, `${position} 500`);
+    await client.kv.put(`${name}/readers/index`, String(position));
+    await assert.rejects(topic.read({ name: "index" }).ready, { code: "FUTURE_REVISION" });
+  });
+
   test("a reader keeps its own position when the other keys of its topic are deleted", async () => {
     const client = await world.connect();
     for (const deleted of ["published/", ""]) {
