@@ -25,17 +25,22 @@ const toIdentifier = (value: unknown): string | undefined =>
  */
 export function describeFailure(reason: unknown, maxLength: number): string {
   if (!(reason instanceof Error)) return reasonOf(reason).slice(0, maxLength);
-  const causes = causesOf(reason)
-    .map((cause) => Object.values(identifyError(cause)).join(" ").trim())
-    .filter((label) => label !== "");
-  const suffix = causes.length === 0 ? "" : ` (caused by ${causes.join(", ")})`;
+  const suffix = describeCauses(reason);
   const { code } = identifyError(reason);
   const label = code === undefined ? reason.name : `${reason.name} ${code}`;
   return `${label}: ${reasonOf(reason)}`.slice(0, maxLength - suffix.length) + suffix;
 }
 
+/** Returns a suffix for the message of `error`, which is empty if it has no cause. */
+export function describeCauses(error: unknown): string {
+  const causes = causesOf(error)
+    .map((cause) => Object.values(identifyError(cause)).join(" ").trim())
+    .filter((label) => label !== "");
+  return causes.length === 0 ? "" : ` (caused by ${causes.join(", ")})`;
+}
+
 /** The nearest come first. */
-function causesOf(error: Error): readonly unknown[] {
+function causesOf(error: unknown): readonly unknown[] {
   const found: unknown[] = [error];
   // The iterator also visits the elements that are appended.
   for (const each of found) {

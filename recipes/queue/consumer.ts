@@ -13,6 +13,7 @@ import { toMs } from "../../sdk/internal.ts";
 import { reasonOf, SessionLostError } from "../errors.ts";
 import { keepTrying } from "../internal/background.ts";
 import { emitFailure } from "../internal/callbacks.ts";
+import { describeCauses } from "../internal/describe-failure.ts";
 import { RunMonitor, toRunTimeoutMs } from "../internal/run-monitor.ts";
 import { WaitDeadline } from "../internal/waiting.ts";
 import { BacklogMonitor, checkIntervalMs } from "./backlog-monitor.ts";
@@ -259,7 +260,7 @@ export class Consumer<T = string>
       // This worker is not free until the item is requeued.
       successor?.deliver();
       if (this.#isInterrupted) return undefined;
-      const text = `failed to process item ${item.id} of queue ${this.name}: ${reasonOf(error)}`;
+      const text = `failed to process item ${item.id} of queue ${this.name}: ${reasonOf(error)}${describeCauses(error)}`;
       emitFailure(this, this.#context.warn, text, error, item);
       await item.requeue(() => item.fail(error, whileSessionLives), this.#closing.signal);
       return undefined;

@@ -204,8 +204,8 @@ export class Queue<T = string> {
       const { bytes, validation } = this.#encode(value);
       return { record, value: bytes, dueMs, validation };
     });
-    const validation = validationOf(items);
-    const call = validation ? await this.#validation.wait(this.#context.client, validation, waitOptions) : waitOptions;
+    const validating = this.#validation.wait(this.#context.client, validationOf(items), waitOptions);
+    const call = validating === undefined ? waitOptions : await validating;
     // A producer also checks, because it may be the only process that is left.
     BacklogMonitor.shared(this.#context).checkIfDue();
     return producers.use(this.#context.sessions, this.#producerName, this.#producer, (producer) =>

@@ -164,7 +164,7 @@ export interface EncodedValue {
 export function encodeForWrite<In>(codec: Codec<unknown, In>, value: In, key: string): EncodedValue {
   const bytes = encodeValue(codec, value, key);
   const refuse = (cause: unknown): never => {
-    const reason = `${describeCodecError(codec, cause)}; the schema must accept the value's JSON, in which a Date is a string`;
+    const reason = `${describeCodecError(codec, cause)}; the schema must accept the value's JSON, in which a Date is a string, as for z.coerce.date()`;
     throw new CodecError(`failed to encode the value of ${key}: ${reason}`, { cause, key });
   };
   try {

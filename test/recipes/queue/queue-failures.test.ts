@@ -1,13 +1,14 @@
-// What a queue stores about a failure, and when an item with a delay in the past is due.
+// What a queue stores about a failure, and where an item goes whose delay is past or whose validation is slow.
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { z } from "zod";
 import { Queue } from "../../../recipes/index.ts";
 import { describeFailure } from "../../../recipes/internal/describe-failure.ts";
-import { connect } from "../../../sdk/index.ts";
+import { connect, jsonCodec } from "../../../sdk/index.ts";
 import { startTestServer } from "../../../server/testing/index.ts";
 import { freePorts } from "../../support/free-ports.ts";
 import { simulate } from "../../support/simulation.ts";
-import { waitFor } from "../../support/wait.ts";
+import { sleep, waitFor } from "../../support/wait.ts";
 import { assertDelivers } from "./queue-support.ts";
 
 test("a dead letter names the cause of a refused fetch", async () => {
@@ -55,4 +56,17 @@ simulate("a negative delay means now, wherever a delay is accepted", async (worl
   const items = [await queue.take({ timeout: "1s" }), await queue.take({ timeout: "1s" })];
   for (const item of items.sort((a, b) => a.value.localeCompare(b.value))) await item.release({ delay: -0.5 });
   await assertDelivers(queue, ["a", "b"]);
+});
+
+simulate("concurrent additions keep their order if the schema is asynchronous for only some values", async (world) => {
+  const slow = z.string().refine(() => sleep(20).then(() => true));
+  const codec = jsonCodec(z.object({ number: z.number(), email: slow.optional() }));
+  const queue = new Queue(await world.connect(), "jobs", { codec });
+  const numbers = [1, 2, 3, 4];
+  await Promise.all(numbers.map((number) => queue.add(number % 2 === 1 ? { number, email: "a" } : { number })));
+  for (const number of numbers) {
+    const item = await queue.take();
+    assert.equal(item.value.number, number);
+    await item.done();
+  }
 });
