@@ -12,6 +12,8 @@ export interface Variable {
   readonly isInjected: boolean;
   /** Whether it is from a file of the application. The environment also has the variables of other programs. */
   readonly isFromFile: boolean;
+  /** Whether another line of its `.env` file refers to it, so that it is in use even if the schema does not read it. */
+  readonly isReferenced: boolean;
   /** Why `text` cannot be used. It is an error only if the schema reads the variable. */
   readonly problem: string | undefined;
   readonly inexactNames: VariableOptions["inexactNames"];
@@ -63,7 +65,7 @@ export function checkInexactNames(value: unknown): void {
   throw new InvalidArgumentError('invalid inexactNames: expected "accept" or "ignore"');
 }
 
-export interface Assignment extends Partial<Pick<Variable, "problem" | "isInjected">> {
+export interface Assignment extends Partial<Pick<Variable, "problem" | "isInjected" | "isReferenced">> {
   readonly text: string;
 }
 
@@ -86,7 +88,7 @@ export function readVariables(
   return settings.sort().map((name) => {
     const parts = name.slice(prefix.length).split("__");
     const path = parts.map((part) => (isMixedCase(part) ? part : toCamelCase(part)));
-    const { text, problem, isInjected = services.has(serviceOf(name)) } = all.get(name)!;
-    return { name, prefix, path, text, isInjected, isFromFile, problem, inexactNames };
+    const { text, problem, isReferenced = false, isInjected = services.has(serviceOf(name)) } = all.get(name)!;
+    return { name, prefix, path, text, isInjected, isFromFile, isReferenced, problem, inexactNames };
   });
 }

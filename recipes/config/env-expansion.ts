@@ -23,13 +23,19 @@ const tooLong = failure(`a value with references exceeds the limit of ${maxExpan
  * Returns the lines with their references replaced. As in Compose and dotenv-expand, a name means a variable of
  * `environment`, or else an earlier line.
  *
+ * @param onUse Called with the name of each line that a later one refers to.
  * @throws TypeError if the file has too many references.
  */
-export function expandLines(lines: readonly EnvLine[], environment: Environment): EnvLine[] {
+export function expandLines(
+  lines: readonly EnvLine[],
+  environment: Environment,
+  onUse?: (name: string) => void,
+): EnvLine[] {
   const earlier = new Map<string, Value>();
   let references = 0;
   const lookUp = (name: string): Value | undefined => {
     if (++references > maxReferences) throw new TypeError(`it has more than ${maxReferences} references to variables`);
+    if (earlier.has(name)) onUse?.(name);
     const text = Object.hasOwn(environment, name) ? environment[name] : undefined;
     return text === undefined ? earlier.get(name) : { text, problem: undefined };
   };

@@ -111,12 +111,15 @@ interface Entry extends Assignment {
 /** Returns the last line of each name, unless that is a bare `NAME=`. */
 async function readEnvFile(text: string, isExpanded: boolean): Promise<readonly Entry[]> {
   const written = parseEnvFile(text, isExpanded);
-  const lines = isExpanded ? (await import("./env-expansion.ts")).expandLines(written, process.env) : written;
+  const used = new Set<string>();
+  const lines = isExpanded
+    ? (await import("./env-expansion.ts")).expandLines(written, process.env, (name) => used.add(name))
+    : written;
   const last = new Map<string, Entry>();
   for (const [index, line] of lines.entries()) {
     const isBare = line.quote === "" && written[index]!.text === "" && line.problem === undefined;
     if (isBare) last.delete(line.name);
-    else last.set(line.name, line);
+    else last.set(line.name, { ...line, isReferenced: used.has(line.name) });
   }
   return [...last.values()];
 }

@@ -93,7 +93,7 @@ function unreadNames(
   const unread = state.undeclared.filter(([node, name]) => {
     const variable = state.variables.get(node.child(name));
     const isForeign = variable !== undefined && !isOwn(variable) && node.depth === 0;
-    return !isForeign && !reported.has(variable) && node.ignores(name, output);
+    return !isForeign && !variable?.isReferenced && !reported.has(variable) && node.ignores(name, output);
   });
   return unread.slice(0, maxIssues).map(([parent, name]) => {
     const [node, nearest] = [parent.child(name), parent.nearest(name)];

@@ -58,7 +58,7 @@ export function readSourceRelease(
     const { stable } = snapshot.current;
     const wanted = version ?? stable?.version;
     if (wanted === undefined) {
-      const cause = "it has no stable release; publish or copy one first";
+      const cause = "the source has no stable release; check its name, namespace and context";
       throw new QuorateError("NOT_FOUND", `failed to read ${keyring.absoluteName}: ${cause}`);
     }
     const { release, info } = await store.requireRelease(wanted);

@@ -11,6 +11,7 @@ import { defaultsSource, fileSource, loadConfig } from "../../../recipes/index.t
 import { fc } from "../../support/fast-check.ts";
 import { iterations } from "../../support/iterations.ts";
 import { tempDir } from "../../support/temp-dir.ts";
+import { waitFor } from "../../support/wait.ts";
 import { silent } from "./releases/releases-support.ts";
 
 const schema = z.object({ a: z.string(), last: z.string() });
@@ -152,4 +153,19 @@ test("expansion has limits of growth and references", async (t) => {
   await assert.rejects(read(t, `A=x\n${"A=$A$A\n".repeat(400)}`, expand), /refers to the invalid line/);
   await assert.rejects(read(t, `A=${"$Q_SET".repeat(1001)}`, expand), /more than 1000 references/);
   assert.equal(await read(t, `A=${"${Q_UNSET:-".repeat(1000)}x${"}".repeat(1000)}`, expand), "x");
+});
+
+test("a line that another refers to is in use, and an exact name wins over an accepted one", async (t) => {
+  const path = join(tempDir(t), ".env");
+  writeFileSync(path, "Q_HOST=h\nDB__HOST=${Q_HOST}/exact\nDB_HOST=inexact\nUNUSED=1\n");
+  const warnings: string[] = [];
+  await using config = await loadConfig({
+    schema: z.object({ db: z.object({ host: z.string() }) }),
+    sources: [fileSource(path, { expand: true, inexactNames: "accept" })],
+    logger: { ...silent, warn: (...args: unknown[]) => void warnings.push(JSON.stringify(args)) },
+  });
+  assert.deepEqual(config.current, { db: { host: "h/exact" } });
+  await waitFor("the unread line is reported", () => warnings.length > 0);
+  assert.match(warnings.join(), /UNUSED/);
+  assert.doesNotMatch(warnings.join(), /Q_HOST/);
 });
