@@ -10,7 +10,10 @@ export interface NamespaceOverride {
 }
 
 function invalid(namespace: string, cause: string, override: NamespaceOverride | undefined): InvalidArgumentError {
-  const existing = override === undefined ? "" : ` for new data, or set ${override.spelling} to keep existing keys`;
+  const existing =
+    override === undefined
+      ? ", which selects other keys"
+      : ` for new data, or set ${override.spelling} to keep existing keys`;
   return new InvalidArgumentError(
     `invalid namespace ${JSON.stringify(namespace)}: ${cause}; use ${JSON.stringify(`${namespace}/`)}${existing}`,
   );

@@ -25,7 +25,8 @@ test("`registry serve` rejects invalid flags before it starts", async () => {
     [["--domain="], /--domain: .* got ""/],
     [["--self-preservation-threshold="], /--self-preservation-threshold: expected a number from 0 to 1/],
   ] as const) {
-    const { status, stderr } = await runInProcess(["registry", "serve", ...nothing, ...flags]);
+    const defaults = nothing.filter((flag) => !flags.some((own) => flag.startsWith(own)));
+    const { status, stderr } = await runInProcess(["registry", "serve", ...defaults, ...flags]);
     assert.notEqual(status, 0);
     assert.match(stderr, words);
     assert.doesNotMatch(stderr, /\n {4}at /, "a stack is for faults of ours");
