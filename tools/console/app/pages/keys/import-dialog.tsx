@@ -109,16 +109,6 @@ export function ImportDialog({ onClose }: { onClose(): void }): JSX.Element {
   };
   const changing = preview.counts.new + preview.counts.different;
   const isRefused = preview.refusals.length > 0;
-  const choice = (name: keyof Choices, label: string): JSX.Element => (
-    <label class="check">
-      <input
-        type="checkbox"
-        checked={choices[name]}
-        onChange={({ currentTarget }) => void compare(file!, { ...choices, [name]: currentTarget.checked })}
-      />
-      {label}
-    </label>
-  );
   const written = done.counts.new + done.counts.different;
   const isBusy = step === "comparing" || step === "writing";
   const report = step === "writing" || step === "finished" ? done : preview;
@@ -152,9 +142,7 @@ export function ImportDialog({ onClose }: { onClose(): void }): JSX.Element {
             <TrailerCheck report={preview} />
             <p class="quiet">{text().others}</p>
             <Refusals report={preview} />
-            {(isRefused || preview.recipes.length > 0 || choices.isPlainOnly) &&
-              choice("isPlainOnly", text().plainOnly)}
-            {(preview.counts.leased > 0 || choices.withLeased) && choice("withLeased", text().withLeased)}
+            <Options report={preview} choices={choices} onChange={(chosen) => void compare(file!, chosen)} />
             {preview.examples.length > 0 && <Examples report={preview} />}
           </>
         )}
@@ -198,6 +186,33 @@ function Counts({ report: { counts, skippedRecords } }: { readonly report: Repor
       )}
       {skippedRecords > 0 && <Stat label={text().records} value={count(skippedRecords)} hint={text().recordsHint} />}
     </Stats>
+  );
+}
+
+interface OptionsProps {
+  readonly report: Report;
+  readonly choices: Choices;
+  onChange(choices: Choices): void;
+}
+
+/** Offers only the choices that make a difference to this file. */
+function Options({ report: { refusals, recipes, counts }, choices, onChange }: OptionsProps): JSX.Element {
+  const checkbox = (name: keyof Choices, label: string, isRelevant: boolean): JSX.Element | false =>
+    (isRelevant || choices[name]) && (
+      <label class="check">
+        <input
+          type="checkbox"
+          checked={choices[name]}
+          onChange={({ currentTarget }) => onChange({ ...choices, [name]: currentTarget.checked })}
+        />
+        {label}
+      </label>
+    );
+  return (
+    <>
+      {checkbox("isPlainOnly", text().plainOnly, refusals.length + recipes.length > 0)}
+      {checkbox("withLeased", text().withLeased, counts.leased > 0)}
+    </>
   );
 }
 
