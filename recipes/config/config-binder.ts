@@ -65,8 +65,6 @@ export class ConfigBinder {
   #matches: [parent: SchemaNode, part: string, names: readonly string[] | undefined][] = [];
   /** The settings that each variable with the option `inexactNames` resembled in the current attempt. */
   #respelled: [node: SchemaNode, settings: readonly SchemaNode[]][] = [];
-  /** The variables that the current attempt has read as a setting with other separators. */
-  readonly #inexact = new Set<Variable>();
   #bound: readonly BoundState[] = [];
   /** Set once a name turns up that the JSON Schema does not describe. */
   #needsReads = false;
@@ -112,7 +110,6 @@ export class ConfigBinder {
     this.#unions.clear();
     this.#matches = [];
     this.#respelled = [];
-    this.#inexact.clear();
     this.#bound = this.#states.map(({ tree }) => ({
       tree,
       variables: new Map(),
@@ -140,10 +137,7 @@ export class ConfigBinder {
       const other = byNode.get(node);
       // Without a prefix, the other one may belong to the system, as HOSTNAME does beside HOST_NAME.
       const isUsual = ({ name, isFromFile }: Variable): boolean => !isFromFile && name === variableName("", node.path);
-      const pair = other === undefined ? [] : [other, variable];
-      // An exact name wins over one that was only accepted.
-      const exact = pair.filter((one) => !this.#inexact.has(one));
-      const usual = exact.length === 1 ? exact[0] : pair.find(isUsual);
+      const usual = other && [other, variable].find(isUsual);
       if (other && !usual && other.text !== variable.text) {
         bound.defects.push({ node, message: `${variable.name} conflicts with ${other.name}; unset one` });
       }
@@ -165,9 +159,7 @@ export class ConfigBinder {
     const settings = node.respellings();
     this.#respelled.push([node, settings]);
     if (variable.inexactNames === "ignore" && settings.length > 0) return undefined;
-    if (settings.length !== 1) return node;
-    this.#inexact.add(variable);
-    return settings[0];
+    return settings.length === 1 ? settings[0] : node;
   }
 
   #nodeOf({ name, path }: Variable, problems: SourceProblem[]): SchemaNode {

@@ -155,13 +155,13 @@ test("expansion has limits of growth and references", async (t) => {
   assert.equal(await read(t, `A=${"${Q_UNSET:-".repeat(1000)}x${"}".repeat(1000)}`, expand), "x");
 });
 
-test("a line that another refers to is in use, and an exact name wins over an accepted one", async (t) => {
+test("a line that another refers to is in use", async (t) => {
   const path = join(tempDir(t), ".env");
-  writeFileSync(path, "Q_HOST=h\nDB__HOST=${Q_HOST}/exact\nDB_HOST=inexact\nUNUSED=1\n");
+  writeFileSync(path, "Q_HOST=h\nDB__HOST=${Q_HOST}/exact\nUNUSED=1\n");
   const warnings: string[] = [];
   await using config = await loadConfig({
     schema: z.object({ db: z.object({ host: z.string() }) }),
-    sources: [fileSource(path, { expand: true, inexactNames: "accept" })],
+    sources: [fileSource(path, { expand: true })],
     logger: { ...silent, warn: (...args: unknown[]) => void warnings.push(JSON.stringify(args)) },
   });
   assert.deepEqual(config.current, { db: { host: "h/exact" } });

@@ -197,7 +197,7 @@ eachTarget((world) => {
 
   test("copy validates against the target's instances, and takes only a release that has passed", async () => {
     const [staging, production] = [await environment(), await environment()];
-    await assertFails(production.shop.copy(staging.shop), "NOT_FOUND", /shop: it has no stable release/);
+    await assertFails(production.shop.copy(staging.shop), "NOT_FOUND", /shop: the source has no stable release/);
     await using config = await startInstance(production.client, name, "a");
     await staging.shop.publish({ n: "many" });
     await assertFails(production.shop.copy(staging.shop), "CONFIG_INVALID", /n: .*the schema of a/);
