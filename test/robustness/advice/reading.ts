@@ -101,7 +101,7 @@ const phrases: readonly (readonly [RegExp, Action?])[] = [
   [/set --data-dir to it|set --wal-dir and check that its volume is mounted/],
   [/empty the data directories of all members instead|restart it and run doctor again|pass its client URLs/],
   [/check the network between the members|Check that machine's disk and memory|See docs\/operations\/recovery\.md/],
-  [/see "Corruption" in docs\/operations\/recovery\.md/],
+  [/see "Corruption" in docs\/operations\/recovery\.md|see "Default backups" in docs\/operations\/backup\.md/],
   [/Promote it to make it a voting member|Add a voting member to --endpoints|Check its disk and network latency/],
   [/Resume or restart it, and start any members that are down/],
 ];

@@ -8,7 +8,7 @@ import { shellQuote } from "../../../server/lib/shell-quote.ts";
 import type { Finding } from "../../../tools/diagnostics/index.ts";
 import { type Authority, TestPki } from "../../server/transport/support/certificates.ts";
 import { freePorts } from "../../support/free-ports.ts";
-import { memberFlags } from "../../support/members.ts";
+import { memberFlags, withoutBackups } from "../../support/members.ts";
 import { quorateProgram } from "../../support/paths.ts";
 import { launch, type TestProcess } from "../../support/process.ts";
 import { programPath } from "../../support/requirements.ts";
@@ -130,11 +130,12 @@ export class DoctorCluster implements AsyncDisposable {
   start(member: DoctorMember, ...more: readonly string[]): void {
     const { name, volume } = member;
     const { certFile, keyFile } = this.#files(name);
+    const own = [...member.flags, ...more];
     const args = [
       ...memberFlags({ ...member, dataDir: volume.folder }),
       ...["--bcrypt-cost=4", "--election-timeout=2000"],
       ...[`--cert-file=${certFile}`, `--key-file=${keyFile}`, `--trusted-ca-file=${join(this.dir, "ca.crt")}`],
-      ...["--client-cert-auth", ...member.bootstrapFlags, ...member.flags, ...more],
+      ...["--client-cert-auth", ...member.bootstrapFlags, ...(this.isEtcd ? own : withoutBackups(own))],
     ];
     const env = { ...cleanEnvironment(), XDG_STATE_HOME: join(this.dir, `${name}-state`) };
     member.process = this.isEtcd
