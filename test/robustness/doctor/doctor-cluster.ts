@@ -281,11 +281,13 @@ export async function diagnose(
   let dialTimeoutMs = 2000;
   const isExpected = async (): Promise<boolean> => {
     await prepare?.();
-    const env = { QUORATECTL_DIAL_TIMEOUT: `${dialTimeoutMs}ms` };
+    const timeoutText = String(dialTimeoutMs);
+    const env = { QUORATECTL_DIAL_TIMEOUT: `${timeoutText}ms` };
     // A short timeout reports an outage sooner, but a busy machine needs a longer one.
     dialTimeoutMs = Math.min(20_000, Math.round(dialTimeoutMs * 1.5));
     const { status, stdout, stderr } = await runInProcess(["doctor", ...flags], { env });
-    assert.equal(stderr, "");
+    // This warning accompanies a finding of a timeout, which the comparison below judges.
+    assert.equal(stderr.replace(`A check got no response within ${timeoutText} ms (--dial-timeout).\n`, ""), "");
     assert(!stdout.includes(password), "the output contains the password");
     const all = JSON.parse(stdout.toString()) as readonly Finding[];
     assert.equal(status, all.some(({ level }) => level === "problem") ? 1 : 0);

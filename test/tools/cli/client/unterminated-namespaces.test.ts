@@ -79,7 +79,9 @@ test("every command that acts in a namespace refuses it, and names the flag", as
     const { status, stderr } = await run(`${name} --namespace=prod`);
     assert.match(
       stderr,
-      name.startsWith("app ") ? /use "prod\/"\n/ : new RegExp(`"prod/" for new data.*${allow}`),
+      name.startsWith("app ")
+        ? /use "prod\/", which selects other keys\n/
+        : new RegExp(`"prod/" for new data.*${allow}`),
       name,
     );
     assert.equal(status, 1, name);

@@ -86,8 +86,10 @@ for (const target of targets()) {
       assert.match(failed.stderr, /failed to reload .*output: the command exited with status 1\n$/);
       assert.deepEqual([files.read(), files.reloads()], ["a&<b> one\n", "a&<b> one\na&<b> bad\na&<b> one\n"]);
       assert.deepEqual(readdirSync(files.dir).sort(), ["log", "output", "template"]);
-      assert.match((await render("--reload-command=sleep 1000", "--reload-timeout=10ms")).stderr, /timed out/);
-      assert.equal((await render("--output", join(files.output, "child"))).status, 6);
+      const slow = ["render", name, ...files.flags, "--reload-command=sleep 1000", "--reload-timeout=10ms"];
+      assert.match((await run("app", slow, { env })).stderr, /timed out/);
+      const below = ["--template", join(files.dir, "template"), "--output", join(files.output, "child")];
+      assert.equal((await run("app", ["render", name, ...below], { env })).status, 6);
     });
 
     test("render reads plain keys, follows a link, and reloads after it was killed before the reload", async (t) => {
