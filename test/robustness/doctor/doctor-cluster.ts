@@ -5,6 +5,7 @@ import { copyFileSync, mkdirSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { type Client, type ClientOptions, connect } from "../../../sdk/index.ts";
 import { shellQuote } from "../../../server/lib/shell-quote.ts";
+import { isTimeout } from "../../../tools/cli/commands/doctor.ts";
 import type { Finding } from "../../../tools/diagnostics/index.ts";
 import { type Authority, TestPki } from "../../server/transport/support/certificates.ts";
 import { freePorts } from "../../support/free-ports.ts";
@@ -281,15 +282,14 @@ export async function diagnose(
   let dialTimeoutMs = 2000;
   const isExpected = async (): Promise<boolean> => {
     await prepare?.();
-    const timeoutText = String(dialTimeoutMs);
-    const env = { QUORATECTL_DIAL_TIMEOUT: `${timeoutText}ms` };
+    const env = { QUORATECTL_DIAL_TIMEOUT: `${dialTimeoutMs}ms` };
+    const timeoutWarning = `A check got no response within ${dialTimeoutMs} ms (--dial-timeout).\n`;
     // A short timeout reports an outage sooner, but a busy machine needs a longer one.
     dialTimeoutMs = Math.min(20_000, Math.round(dialTimeoutMs * 1.5));
     const { status, stdout, stderr } = await runInProcess(["doctor", ...flags], { env });
-    // This warning accompanies a finding of a timeout, which the comparison below judges.
-    assert.equal(stderr.replace(`A check got no response within ${timeoutText} ms (--dial-timeout).\n`, ""), "");
     assert(!stdout.includes(password), "the output contains the password");
     const all = JSON.parse(stdout.toString()) as readonly Finding[];
+    assert.equal(stderr, all.some(isTimeout) ? timeoutWarning : "");
     assert.equal(status, all.some(({ level }) => level === "problem") ? 1 : 0);
     findings = all.filter(({ level, code }) => level !== "good" && !loadCodes.includes(code));
     return String(findings.map(({ code }) => code).sort()) === String([...codes].sort());

@@ -27,7 +27,7 @@ function hasRootRole(client: Client, timeout: number): Promise<boolean | undefin
   );
 }
 
-const isTimeout = ({ code, values }: Finding): boolean =>
+export const isTimeout = ({ code, values }: Finding): boolean =>
   code === "member.unresponsive" || String(values["reason"]).includes("timed out");
 
 async function run(context: CommandContext): Promise<void> {
