@@ -302,6 +302,7 @@ test("a record of a recipe cannot be edited, and is deleted after a warning", as
   await expectAccessible(page);
   await page.getByRole("dialog").getByRole("button", { name: "Delete" }).click();
   await page.getByText("Key not found.").waitFor();
-  await page.waitForLoadState("networkidle");
+  // The page may read the deleted key again, and the browser logs each 404 until the page is closed.
+  await page.close();
   ignoreStatus(browserPage.errors, 404);
 });
