@@ -117,11 +117,12 @@ for (const [title, recipe] of Object.entries(recipeCases)) {
     await t.test("is refused under another name or namespace, or works there", async () => {
       const relative = await source.entries("--namespace=env/");
       await target.clear();
-      if (await tryImport(target, relative, "--namespace=other/")) await verify("other/", "app/x");
+      if (await tryImport(target, relative, "--namespace=other/"))
+        await assert.doesNotReject(verify("other/", "app/x"));
       await target.clear();
       // The keys of the registry have its prefix before the name.
       if (await tryImport(target, relative, "--add-prefix=copy/"))
-        await (title.includes("instance") ? verify("copy/", "app/x") : verify("", "copy/app/x"));
+        await assert.doesNotReject(title.includes("instance") ? verify("copy/", "app/x") : verify("", "copy/app/x"));
     });
 
     await t.test("writes none of its keys with --plain-only", async () => {
