@@ -1,4 +1,10 @@
-// The source of time of a client, which tests can replace.
+// The source of time. Code reads the time and sets timers only through it, so that tests and the simulator can replace it.
+
+/** A pending timer. */
+export interface Timer {
+  /** Stops the timer. Does nothing if it has fired or was canceled. */
+  cancel(): void;
+}
 
 /** A source of time. See {@link ClientOptions.clock}. */
 export interface Clock {
@@ -22,4 +28,10 @@ export interface Clock {
   };
   /** Calls `callback` after pending I/O has been handled, like `setImmediate`. */
   nextTurn(callback: () => void): void;
+  /**
+   * Reports work on another thread. The clock of a test server waits for it, instead of skipping ahead to a timeout.
+   *
+   * @internal
+   */
+  reportThreadWork?(work: Promise<unknown>): void;
 }

@@ -2,6 +2,7 @@
 
 import { randomInt } from "node:crypto";
 import { join } from "node:path";
+import type { Clock } from "../sdk/clock.ts";
 import { Snapshots } from "./backup/snapshots.ts";
 import type { MemberConfig } from "./config.ts";
 import type { RoleState } from "./core/raft/types.ts";
@@ -12,7 +13,6 @@ import { acceptedFeatureVersions } from "./core/state/feature-version.ts";
 import type { TableStore } from "./core/storage/backend.ts";
 import { onFailedOpen } from "./core/storage/open-guard.ts";
 import { onBrokenInvariant } from "./lib/assert.ts";
-import type { Clock } from "./lib/clock.ts";
 import { dataFiles } from "./lib/data-files.ts";
 import { type Logger, MutableLogLevel } from "./lib/logger.ts";
 import { PrometheusMetrics } from "./lib/metrics/prometheus-metrics.ts";

@@ -62,7 +62,7 @@ const layers: { readonly [path: string]: readonly string[] } = {
   "tools/discovery/": [...client, "recipes/internal.ts"],
   "tools/diagnostics/": [...lib, "sdk/", "recipes/internal.ts", "tools/discovery/", "proto/gen/"],
   "tools/console/shared/": ["tools/diagnostics/history-types.ts"],
-  "tools/console/app/": ["tools/console/shared/", "server/lib/shell-quote.ts", "sdk/internal/backoff.ts"],
+  "tools/console/app/": ["tools/console/shared/", "sdk/internal/shell-quote.ts", "sdk/internal/backoff.ts"],
   "tools/console/": [...client, "recipes/internal.ts", "tools/diagnostics/", "tools/console/shared/", "proto/gen/"],
   "tools/cli/": ["sdk/", "recipes/internal.ts", "server/", "tools/", "proto/gen/"],
   "test/": [""],

@@ -2,6 +2,7 @@
 // may skip states, but never splits a transaction or a reload. `current` is always a complete state that has passed.
 
 import { inspect } from "node:util";
+import { type Timer } from "../../sdk/clock.ts";
 import {
   type CallOptions,
   ClosedError,
@@ -12,9 +13,10 @@ import {
   TimeoutError,
 } from "../../sdk/index.ts";
 import { raceAbort } from "../../sdk/internal/abort.ts";
-import { bindContext, ContextEmitter } from "../../sdk/internal/async-context.ts";
+import { ContextEmitter } from "../../sdk/internal/async-context.ts";
 import { type Backoff, backoffMs } from "../../sdk/internal/backoff.ts";
-import { keepAliveDuring, type Timer } from "../../sdk/internal/clock.ts";
+import { bindContext } from "../../sdk/internal/bind-context.ts";
+import { keepAliveDuring } from "../../sdk/internal/clock.ts";
 import { safeEmit } from "../../sdk/internal/safe-emit.ts";
 import { yieldIfBusy } from "../../sdk/internal/time-slice.ts";
 import { adaptLogger, throttle, type Warn, warn } from "../../sdk/internal/warn.ts";

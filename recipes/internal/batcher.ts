@@ -1,9 +1,11 @@
 // Combines concurrent calls into one write, while each call keeps its own timeout and signal.
 
+import { type Timer } from "../../sdk/clock.ts";
 import { AbortError, type CallOptions, type Client } from "../../sdk/index.ts";
 import { onAbort } from "../../sdk/internal/abort.ts";
-import { bindContext, runDetached } from "../../sdk/internal/async-context.ts";
-import { keepAliveDuring, maxTimerMs, sleep, type Timer } from "../../sdk/internal/clock.ts";
+import { runDetached } from "../../sdk/internal/async-context.ts";
+import { bindContext } from "../../sdk/internal/bind-context.ts";
+import { keepAliveDuring, maxTimerMs, sleep } from "../../sdk/internal/clock.ts";
 import { sharedState } from "../../sdk/internal/copies.ts";
 import { toMs } from "../../sdk/internal.ts";
 import { waitTimeoutError } from "../errors.ts";

@@ -5,8 +5,8 @@
 // all instances agree even if they run different schedules. Any other leader resigns between two runs and campaigns again,
 // until that candidate is at the head of the queue.
 
+import type { Timer } from "../../sdk/clock.ts";
 import type { Client, WatchBatch } from "../../sdk/index.ts";
-import type { Timer } from "../../sdk/internal/clock.ts";
 import { sharedState } from "../../sdk/internal/copies.ts";
 import type { Warn } from "../../sdk/internal/warn.ts";
 import { RangeMirror } from "../../sdk/internal.ts";

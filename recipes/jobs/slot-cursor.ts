@@ -1,8 +1,8 @@
 // Decides which slot of a schedule runs next, and reports the slots that are skipped or late.
 
 import { Cron } from "croner";
+import type { Clock } from "../../sdk/clock.ts";
 import { InvalidArgumentError, QuorateError } from "../../sdk/index.ts";
-import type { Clock } from "../../sdk/internal/clock.ts";
 import { checkType } from "../../sdk/internal/options.ts";
 import type { Warn } from "../../sdk/internal/warn.ts";
 import { reasonOf } from "../errors.ts";

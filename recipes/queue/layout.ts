@@ -15,8 +15,8 @@
 // nested queue names.
 
 import { createHash } from "node:crypto";
+import type { Clock } from "../../sdk/clock.ts";
 import { bytesCodec, type Compare, compare, type KeyInfo, type KeyValue, type Op, op } from "../../sdk/index.ts";
-import type { Clock } from "../../sdk/internal/clock.ts";
 import { sharedState } from "../../sdk/internal/copies.ts";
 import { type Random, randomUuid } from "../../sdk/internal/random.ts";
 

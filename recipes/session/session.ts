@@ -1,6 +1,7 @@
 // A session is a lease that is kept alive. Locks, leaderships and registrations are attached to one. A lost session
 // never recovers; open a new one instead.
 
+import type { Clock } from "../../sdk/clock.ts";
 import {
   type CallOptions,
   type Client,
@@ -10,7 +11,6 @@ import {
 } from "../../sdk/index.ts";
 import { Canceler, type CancelSignal, createDeferred } from "../../sdk/internal/abort.ts";
 import { ContextEmitter, runDetached } from "../../sdk/internal/async-context.ts";
-import type { Clock } from "../../sdk/internal/clock.ts";
 import { brand } from "../../sdk/internal/copies.ts";
 import { callbackTimeoutMs } from "../../sdk/internal/guarded-work.ts";
 import { callOptionNames, checkCallOptions, checkOptions, sessionOptionNames } from "../../sdk/internal/options.ts";

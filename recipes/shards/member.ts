@@ -4,8 +4,8 @@
 // - The next writes are planned from a view that includes the previous ones.
 
 import { isDeepStrictEqual } from "node:util";
+import type { Timer } from "../../sdk/clock.ts";
 import { type Compare, compare, type Op, op, QuorateError, type Txn } from "../../sdk/index.ts";
-import type { Timer } from "../../sdk/internal/clock.ts";
 import type { Warn } from "../../sdk/internal/warn.ts";
 import { isUnconfirmed } from "../errors.ts";
 import { describeHolder, uniquePart } from "../ownership/contenders.ts";

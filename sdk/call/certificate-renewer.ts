@@ -6,6 +6,7 @@ import { readFile, realpath } from "node:fs/promises";
 import { hostname } from "node:os";
 import { resolve } from "node:path";
 import { CertificatesDefinition } from "../../proto/gen/quoratepb/certificate.ts";
+import { type Timer } from "../clock.ts";
 import {
   filesOf,
   type Renewal,
@@ -15,7 +16,7 @@ import {
   withRenewal,
 } from "../connection/tls-source.ts";
 import { runDetached } from "../internal/async-context.ts";
-import { type Timer, waitAtMost } from "../internal/clock.ts";
+import { waitAtMost } from "../internal/clock.ts";
 import { expiryMsOf, firstIssuedMsOf, renewalTtlMsOf } from "../internal/renewable-certificate.ts";
 import { decodeLossily } from "../internal/text.ts";
 import { warn } from "../internal/warn.ts";

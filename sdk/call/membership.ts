@@ -5,13 +5,13 @@
 // therefore used only if there is evidence that the configured endpoints serve the same keys as the members.
 
 import type { MemberListResponse } from "../../proto/gen/etcdserverpb/rpc.ts";
+import type { Timer } from "../clock.ts";
 import { type Address, parseAddress } from "../connection/address.ts";
 import type { Connection } from "../connection/connection.ts";
 import type { Endpoint } from "../connection/endpoint.ts";
 import { CallFailure } from "../connection/grpc-status.ts";
 import { InvalidArgumentError } from "../errors.ts";
 import { runDetached } from "../internal/async-context.ts";
-import type { Timer } from "../internal/clock.ts";
 import { dialsOwnMachine } from "../internal/loopback.ts";
 import type { FallbackFile } from "./fallback-file.ts";
 import { clusterMethods } from "./methods.ts";

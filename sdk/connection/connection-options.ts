@@ -1,7 +1,7 @@
 // The settings of a connection, derived from the client's options.
 
 import type { ClientMiddleware } from "nice-grpc-common";
-import type { Clock } from "../internal/clock.ts";
+import type { Clock } from "../clock.ts";
 import type { Random } from "../internal/random.ts";
 import type { Dial } from "../internal/transport.ts";
 import type { WarningSource } from "../internal/warn.ts";

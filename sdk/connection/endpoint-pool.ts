@@ -1,10 +1,10 @@
 // The endpoints of a client. It gives each call a connection, and after every event it carries out what choose-member.ts
 // decides. It does not retry calls.
 
+import type { Clock, Timer } from "../clock.ts";
 import { InvalidArgumentError, type StoreMismatchError } from "../errors.ts";
 import type { CancelSignal } from "../internal/abort.ts";
 import { runDetached } from "../internal/async-context.ts";
-import type { Clock, Timer } from "../internal/clock.ts";
 import { Waiters } from "../internal/waiters.ts";
 import type { LoadBalancingPolicy } from "../options.ts";
 import { type Address, parseAddress } from "./address.ts";

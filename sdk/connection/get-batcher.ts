@@ -3,8 +3,8 @@
 // and so remain those of each call.
 import { isDeepStrictEqual } from "node:util";
 import { RangeRequest, RangeResponse, TxnRequest, TxnResponse } from "../../proto/gen/etcdserverpb/rpc.ts";
+import type { Clock } from "../clock.ts";
 import type { Deferred } from "../internal/abort.ts";
-import type { Clock } from "../internal/clock.ts";
 import type { PendingCall, UnaryRequest } from "../internal/transport.ts";
 import { CallFailure, grpcStatus, ProxyFailure } from "./grpc-status.ts";
 

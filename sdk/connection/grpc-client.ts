@@ -9,9 +9,10 @@ import {
   ClientError as GrpcError,
   Metadata as GrpcMetadata,
 } from "nice-grpc-common";
+import { type Clock } from "../clock.ts";
 import { onAbort, raceAbort } from "../internal/abort.ts";
-import { bindContext } from "../internal/async-context.ts";
-import { type Clock, nextIoTurn } from "../internal/clock.ts";
+import { bindContext } from "../internal/bind-context.ts";
+import { nextIoTurn } from "../internal/clock.ts";
 import {
   ackDelayShare,
   type Connect,

@@ -1,7 +1,9 @@
 // Hedged attempts. Behind a load balancer, each connection or request may reach a different member. One that reaches a
 // hung member gets no response and no error, whereas the next may succeed at once.
+
+import { type Clock } from "../clock.ts";
 import { onAbort } from "../internal/abort.ts";
-import { type Clock, sleep } from "../internal/clock.ts";
+import { sleep } from "../internal/clock.ts";
 
 export interface HedgeOptions<T> {
   readonly clock: Clock;

@@ -1,15 +1,10 @@
 // Keeps the `AsyncLocalStorage` contexts of callers apart. A promise restores the context of the code that awaits it, but
 // a stored callback inherits that of its trigger, and shared work that of its first caller.
 
-import { type AsyncLocalStorage, AsyncResource } from "node:async_hooks";
+import type { AsyncLocalStorage } from "node:async_hooks";
 import { EventEmitter } from "node:events";
+import { bindContext } from "./bind-context.ts";
 import { sharedState } from "./copies.ts";
-
-/** Binds `callback` to the current context. `AsyncResource.bind` is much slower on Node.js 20. */
-export function bindContext<Args extends unknown[], T>(callback: (...args: Args) => T): (...args: Args) => T {
-  const resource = new AsyncResource("Quorate");
-  return (...args) => resource.runInAsyncScope(callback, undefined, ...args);
-}
 
 /** Marks the work of {@link runDetached}. Only `traceSpans` creates the storage, which slows down promises before Node.js 24. */
 export const detachedWork = sharedState(globalThis, "detached work", (): { storage?: AsyncLocalStorage<true> } => ({}));

@@ -1,6 +1,6 @@
 // A time on both clocks, for ages that must not be underestimated. The monotonic clock may stop while a machine is
 // suspended, and the wall clock may be set back.
-import type { Clock } from "./clock.ts";
+import type { Clock } from "../clock.ts";
 
 export interface Instant {
   readonly monotonicMs: number;

@@ -1,7 +1,8 @@
 // Awaiting a promise does not yield to the event loop. A large snapshot or a backlog of watch events would therefore
 // delay keepalives and the application's requests until all of it has been processed.
 
-import { type Clock, nextIoTurn, systemClock } from "./clock.ts";
+import { type Clock } from "../clock.ts";
+import { nextIoTurn, systemClock } from "./clock.ts";
 import { isPromiseLike } from "./maybe-promise.ts";
 
 const sliceMs = 10;

@@ -1,7 +1,9 @@
 // Lets callers wait for an event that may never happen. A promise that they shared would retain each caller that has given
 // up, until it settles.
+
+import { type Clock } from "../clock.ts";
 import { type CancelSignal, createDeferred } from "./abort.ts";
-import { type Clock, waitAtMost } from "./clock.ts";
+import { waitAtMost } from "./clock.ts";
 import { TransientMap } from "./transient-map.ts";
 
 export class Waiters {

@@ -2,9 +2,10 @@
 
 import { abortError } from "../call/server-errors.ts";
 import { timeoutMsOf } from "../call/unary-invoker.ts";
+import { type Clock } from "../clock.ts";
 import { TimeoutError } from "../errors.ts";
 import type { CancelSignal } from "../internal/abort.ts";
-import { type Clock, keepAliveDuring, waitAtMost } from "../internal/clock.ts";
+import { keepAliveDuring, waitAtMost } from "../internal/clock.ts";
 import type { CallOptions } from "../options.ts";
 
 /**

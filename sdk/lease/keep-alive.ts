@@ -15,6 +15,7 @@ import { LeaseKeepAliveRequest, LeaseKeepAliveResponse } from "../../proto/gen/e
 import { leaseMethods } from "../call/methods.ts";
 import { isTokenRejected, isTransient } from "../call/server-errors.ts";
 import type { UnaryInvoker } from "../call/unary-invoker.ts";
+import { type Clock, type Timer } from "../clock.ts";
 import type { Ready } from "../connection/endpoint-pool.ts";
 import { CallFailure, grpcStatus, streamEnded } from "../connection/grpc-status.ts";
 import type { StreamCall } from "../connection/stream-call.ts";
@@ -22,7 +23,7 @@ import { leaseChannel } from "../diagnostics.ts";
 import { QuorateError, StoreMismatchError } from "../errors.ts";
 import { runDetached } from "../internal/async-context.ts";
 import { backoffMs } from "../internal/backoff.ts";
-import { type Clock, sleep, type Timer } from "../internal/clock.ts";
+import { sleep } from "../internal/clock.ts";
 import { Heap } from "../internal/heap.ts";
 import { throttle, type Warn } from "../internal/warn.ts";
 import type { Logger } from "../logger.ts";

@@ -10,12 +10,13 @@ import { BindRequest, BindResponse } from "../../proto/gen/quoratepb/binding.ts"
 import { bindMethod } from "../call/methods.ts";
 import { isTokenRejected, isTransient, toClientError } from "../call/server-errors.ts";
 import type { UnaryInvoker } from "../call/unary-invoker.ts";
+import { type Timer } from "../clock.ts";
 import type { Ready } from "../connection/endpoint-pool.ts";
 import { CallFailure, grpcStatus, streamEnded } from "../connection/grpc-status.ts";
 import { QuorateError, StoreMismatchError } from "../errors.ts";
 import { createDeferred, type Deferred, onAbort } from "../internal/abort.ts";
 import { backoffMs } from "../internal/backoff.ts";
-import { sleep, type Timer } from "../internal/clock.ts";
+import { sleep } from "../internal/clock.ts";
 import type { Warn } from "../internal/warn.ts";
 import { formatLeaseId, type LeaseHandle } from "./lease-handle.ts";
 

@@ -2,7 +2,7 @@
 //
 // Staleness is computed from the age of that evidence whenever it is read. It therefore needs no timer or callback to have
 // run, and is correct in the first statement after a process was paused.
-import type { Clock } from "../internal/clock.ts";
+import type { Clock } from "../clock.ts";
 import { ageMsOf, type Instant, instantOf, laterOf } from "../internal/instant.ts";
 
 /** A shorter interruption is a reconnect or a leader change, which no lease notices. */

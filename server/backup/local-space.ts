@@ -1,7 +1,7 @@
 // Keeps the default backups, which are on the data volume, out of the space that the store needs.
 // See "Default backups" in DESIGN.md.
 import { existsSync } from "node:fs";
-import type { Clock } from "../lib/clock.ts";
+import type { Clock } from "../../sdk/clock.ts";
 import { goSize } from "../lib/go-text.ts";
 import type { Logger } from "../lib/logger.ts";
 import { sleep } from "../lib/sleep.ts";

@@ -8,7 +8,7 @@ import { Agent, type AgentConnectOpts } from "agent-base";
 import { HttpProxyAgent } from "http-proxy-agent";
 import { HttpsProxyAgent } from "https-proxy-agent";
 import { familyOf } from "../../sdk/internal/loopback.ts";
-import { decodePem } from "../lib/user-input.ts";
+import { decodePem } from "../../sdk/internal/pem.ts";
 
 /**
  * An unusable variable fails only the requests that need it: it may be meant for other programs, and a member must start

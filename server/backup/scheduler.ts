@@ -1,6 +1,6 @@
 // Saves one verified backup per period and prunes old ones. The leader does so for the cluster, and any other member
 // if its location does not get the leader's backups. See "Scheduled backups" in DESIGN.md.
-import type { Clock } from "../lib/clock.ts";
+import type { Clock } from "../../sdk/clock.ts";
 import type { Logger } from "../lib/logger.ts";
 import type { Metrics } from "../lib/metrics/metrics.ts";
 import { sleep } from "../lib/sleep.ts";

@@ -1,7 +1,5 @@
 // Cancellation errors. Like Node's own APIs, they are identified by the name "AbortError".
 
-export { raceAbort } from "../../sdk/internal/abort.ts";
-
 export class AbortError extends Error {
   override readonly name = "AbortError";
 

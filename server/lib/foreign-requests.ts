@@ -17,10 +17,6 @@ export interface AllowedSites {
 
 export const noOtherSites: AllowedSites = { origins: [], hosts: [] };
 
-/** Where to allow a host name for a server that runs either by itself or as the sidecar of a member. */
-export const sidecarHostsFlag =
-  "--allowed-hosts or, if a member runs this server, to its --advertise-client-urls, as a URL";
-
 export interface CheckedRequest {
   /** The `Host` header or `:authority`. Empty if the client sent neither. */
   readonly host: string;

@@ -1,6 +1,6 @@
 // Log sampling: a repeated message is logged a limited number of times per period, and then only counted. Code that
 // clients can trigger, such as a listener, therefore needs no rate limit of its own.
-import type { Clock } from "./clock.ts";
+import type { Clock } from "../../sdk/clock.ts";
 import type { LogFields, Logger, LogLevel } from "./logger.ts";
 
 const periodMs = 60_000;

@@ -1,8 +1,7 @@
 // Waits and periodic timers on an injected clock.
-import { sleep as clientSleep, waitAtMost } from "../../sdk/internal/clock.ts";
-import type { Clock } from "./clock.ts";
 
-export { nextTurn, repeat } from "../../sdk/internal/clock.ts";
+import type { Clock } from "../../sdk/clock.ts";
+import { sleep as clientSleep, waitAtMost } from "../../sdk/internal/clock.ts";
 
 /** Resolves after `delayMs`, or as soon as `signal` is aborted. It does not keep the process alive. */
 export const sleep = (clock: Clock, delayMs: number, signal?: AbortSignal): Promise<void> =>

@@ -1,10 +1,10 @@
 // Injected dependencies of a member: clock, file system and storage engine. system-env.ts provides the real ones;
 // testing/ provides in-memory ones.
 
+import type { Clock } from "../../sdk/clock.ts";
 import type { MemberConfig } from "../config.ts";
 import type { TableStore } from "../core/storage/backend.ts";
 import type { WalOptions } from "../core/wal/wal.ts";
-import type { Clock } from "../lib/clock.ts";
 import type { Disk } from "../lib/disk.ts";
 import type { Logger } from "../lib/logger.ts";
 import type { Metrics } from "../lib/metrics/metrics.ts";

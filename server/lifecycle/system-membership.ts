@@ -1,12 +1,12 @@
 // Connects automatic membership to real sockets, host names and tokens.
 
+import { shellQuote } from "../../sdk/internal/shell-quote.ts";
 import type { MemberConfig } from "../config.ts";
 import { ReplicaError } from "../core/replica/errors.ts";
 import { areSameUrls, findPeerUrlProblem } from "../core/replica/membership/peer-urls.ts";
 import type { Replica } from "../core/replica/replica.ts";
 import { systemUser } from "../core/state/auth/auth-command.ts";
 import { StateError } from "../core/state/errors.ts";
-import { shellQuote } from "../lib/shell-quote.ts";
 import { sleep } from "../lib/sleep.ts";
 import { isLocalHost } from "../lib/system/system-hosts.ts";
 import type { DialOptions } from "../peers/dial.ts";

@@ -1,8 +1,8 @@
 // Connects the audit log to its sources, which are RPCs and tagged log entries, and to its destination.
 
+import type { Clock } from "../../sdk/clock.ts";
+import { escapeControls } from "../../sdk/internal/escape-controls.ts";
 import type { AuditConfig, MemberConfig } from "../config.ts";
-import type { Clock } from "../lib/clock.ts";
-import { escapeControls } from "../lib/escape-controls.ts";
 import { auditCaller, type LogFields, type Logger } from "../lib/logger.ts";
 import type { Metrics } from "../lib/metrics/metrics.ts";
 import { createSampledLogger } from "../lib/sampled-logger.ts";

@@ -2,8 +2,8 @@
 // the data directory.
 
 import { join } from "node:path";
+import type { Clock } from "../../sdk/clock.ts";
 import type { AutoTls } from "../config.ts";
-import type { Clock } from "../lib/clock.ts";
 import { dataFiles } from "../lib/data-files.ts";
 import type { MemberContext } from "../lifecycle/context.ts";
 import { StartError } from "../lifecycle/datadir/identity.ts";

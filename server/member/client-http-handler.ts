@@ -3,9 +3,9 @@
 
 import { hostname } from "node:os";
 import { Status } from "nice-grpc-common";
+import type { Clock } from "../../sdk/clock.ts";
 import type { ApiConfig, ListenerConfig } from "../config.ts";
 import type { ReplicaConfig } from "../core/replica/options.ts";
-import type { Clock } from "../lib/clock.ts";
 import type { Logger } from "../lib/logger.ts";
 import type { Random } from "../lib/random.ts";
 import type { Access } from "../services/auth/access.ts";

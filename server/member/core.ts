@@ -1,6 +1,7 @@
 // Assembles the state machine, WAL, watch hub and replica of a member from injected dependencies. server.ts supplies
 // real files, sockets and time; the simulator supplies fakes. Client and peer listeners are not part of the core.
 import { join } from "node:path";
+import type { Clock } from "../../sdk/clock.ts";
 import { bootstrapSnapshot } from "../core/raft/config.ts";
 import { emptyConfState, noEntryId, type SnapshotMeta } from "../core/raft/types.ts";
 import { decodeConfState, encodeConfState } from "../core/replica/membership/conf-state-codec.ts";
@@ -16,7 +17,6 @@ import { SnapshotStore } from "../core/wal/snapshot-store.ts";
 import { Wal, type WalOptions } from "../core/wal/wal.ts";
 import { WatchHub } from "../core/watch/watch-hub.ts";
 import type { WatchLimits } from "../core/watch/watch-stream.ts";
-import type { Clock } from "../lib/clock.ts";
 import { dataFiles } from "../lib/data-files.ts";
 import type { Disk } from "../lib/disk.ts";
 import type { Logger } from "../lib/logger.ts";

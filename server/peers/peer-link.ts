@@ -3,12 +3,13 @@
 //
 // Log entries have their own connection. On a saturated link they queue for seconds, mostly in the kernel, where nothing
 // can overtake them. Heartbeats, votes, acknowledgements, reads and lease renewals use the control connection.
+
+import type { Timer } from "../../sdk/clock.ts";
 import { type Backoff, backoffMs } from "../../sdk/internal/backoff.ts";
 import type { Message, SnapshotMessage } from "../core/raft/message.ts";
 import { ReplicaError } from "../core/replica/errors.ts";
 import { isBulk, type PeerRequest, type PeerResponse } from "../core/replica/transport.ts";
 import type { OutgoingSnapshot } from "../core/wal/snapshot-store.ts";
-import type { Timer } from "../lib/clock.ts";
 import type { Logger } from "../lib/logger.ts";
 import type { Counter, Gauge, Histogram, Metrics } from "../lib/metrics/metrics.ts";
 import type { Random } from "../lib/random.ts";

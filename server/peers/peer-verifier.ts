@@ -7,9 +7,9 @@
 //   majorities overlap, so a second directory for the same member ID is always detected.
 // - Diverged states have different history IDs, and their members exchange no messages.
 
+import type { Clock } from "../../sdk/clock.ts";
 import { majoritySize } from "../core/raft/quorum.ts";
 import { ReplicaError } from "../core/replica/errors.ts";
-import type { Clock } from "../lib/clock.ts";
 import type { Logger } from "../lib/logger.ts";
 import type { KnownDirectories } from "./known-directories.ts";
 

@@ -4,10 +4,10 @@
 //   response:             one line, "stored" or an error message
 
 import type { Socket } from "node:net";
+import type { Clock } from "../../sdk/clock.ts";
 import type { SnapshotMessage } from "../core/raft/message.ts";
 import type { PeerHandler } from "../core/replica/transport.ts";
 import type { OutgoingSnapshot, SnapshotWriter } from "../core/wal/snapshot-store.ts";
-import type { Clock } from "../lib/clock.ts";
 import { ByteReader, ByteWriter, PeerProtocolError } from "./byte-buffer.ts";
 import type { Dialled } from "./dial.ts";
 import { endWith, readLine } from "./line-reader.ts";

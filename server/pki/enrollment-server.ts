@@ -3,10 +3,10 @@
 import { createPublicKey, type KeyObject } from "node:crypto";
 import { isIP } from "node:net";
 import type { TLSSocket } from "node:tls";
+import type { Clock } from "../../sdk/clock.ts";
 import { isLoopbackHost } from "../../sdk/internal/loopback.ts";
 import { ReplicaError } from "../core/replica/errors.ts";
 import type { Replica } from "../core/replica/replica.ts";
-import type { Clock } from "../lib/clock.ts";
 import type { Logger } from "../lib/logger.ts";
 import { sleep } from "../lib/sleep.ts";
 import { endWith, readLine } from "../peers/line-reader.ts";

@@ -3,16 +3,16 @@
 
 import { existsSync, readFileSync } from "node:fs";
 import { join } from "node:path";
+import type { Clock } from "../../sdk/clock.ts";
 import { expiryMsOf } from "../../sdk/internal/renewable-certificate.ts";
+import { shellQuote } from "../../sdk/internal/shell-quote.ts";
 import { ReplicaError } from "../core/replica/errors.ts";
 import { putSetting } from "../core/replica/membership/records.ts";
 import type { Replica } from "../core/replica/replica.ts";
 import type { MemberTable } from "../core/state/cluster/member-table.ts";
 import { recoverySetting } from "../core/state/cluster/settings-table.ts";
-import type { Clock } from "../lib/clock.ts";
 import type { Logger } from "../lib/logger.ts";
 import type { PrometheusMetrics } from "../lib/metrics/prometheus-metrics.ts";
-import { shellQuote } from "../lib/shell-quote.ts";
 import { sleep } from "../lib/sleep.ts";
 import type { PeerProtocol } from "../peers/peer-listener.ts";
 import { certificateNames } from "../transport/tls/certificate.ts";

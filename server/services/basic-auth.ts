@@ -3,7 +3,7 @@
 import { createHash } from "node:crypto";
 import { ServerError, Status } from "nice-grpc-common";
 import { AuthDefinition, AuthenticateRequest, AuthenticateResponse } from "../../proto/gen/etcdserverpb/rpc.ts";
-import type { Clock } from "../lib/clock.ts";
+import type { Clock } from "../../sdk/clock.ts";
 import type { LocalCaller, LocalCalls } from "./local-calls.ts";
 
 interface CachedToken {

@@ -3,8 +3,8 @@
 // It never runs far past a due timer, which hides event loop stalls (common on CI machines). Otherwise the member would
 // detect the stall and extend its leases, and a lease would survive advancing the clock by its TTL.
 
+import type { Clock, Timer } from "../../sdk/clock.ts";
 import { Heap } from "../../sdk/internal/heap.ts";
-import type { Clock, Timer } from "../lib/clock.ts";
 import { keepProcessAlive, systemClock } from "../lib/system/system-clock.ts";
 
 interface PendingTimer {

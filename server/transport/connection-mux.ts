@@ -6,7 +6,7 @@ import { once } from "node:events";
 import { rm } from "node:fs/promises";
 import { connect, createServer, type Server, type Socket } from "node:net";
 import type { TLSSocket } from "node:tls";
-import type { Clock } from "../lib/clock.ts";
+import type { Clock } from "../../sdk/clock.ts";
 import { EvictionQueue } from "../lib/collections/eviction-queue.ts";
 import { type Logger, silentLogger } from "../lib/logger.ts";
 import { systemClock } from "../lib/system/system-clock.ts";

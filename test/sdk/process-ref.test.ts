@@ -1,7 +1,8 @@
 // All waits share one timer that keeps the process alive.
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { keepProcessAlive, type Timer } from "../../sdk/internal/clock.ts";
+import { type Timer } from "../../sdk/clock.ts";
+import { keepProcessAlive } from "../../sdk/internal/clock.ts";
 import { createRandom } from "../../server/lib/random.ts";
 import { searchSeed } from "../support/seed.ts";
 

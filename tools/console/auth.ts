@@ -2,10 +2,10 @@
 // session has its own client with the user's credentials.
 
 import { setMaxListeners } from "node:events";
+import type { Clock } from "../../sdk/clock.ts";
 import { type Client, type ClientOptions, QuorateError } from "../../sdk/index.ts";
 import type { Credentials } from "../../sdk/internal.ts";
 import { ignoreDenial } from "../../sdk/internal.ts";
-import type { Clock } from "../../server/lib/clock.ts";
 import { sleep } from "../../server/lib/sleep.ts";
 import { ApiError, toApiError } from "./http/api-error.ts";
 import { type SessionLimits, SessionStore } from "./sessions.ts";

@@ -11,7 +11,7 @@ import {
   type SettingLocation,
 } from "../../recipes/internal.ts";
 import type { CallOptions, Client } from "../../sdk/index.ts";
-import { shellQuotePositional } from "../../server/lib/shell-quote.ts";
+import { shellQuotePositional } from "../../sdk/internal/shell-quote.ts";
 import { type Finding, finding } from "./finding.ts";
 
 const maxFindingsPerService = 5;

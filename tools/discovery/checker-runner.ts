@@ -1,8 +1,8 @@
 // Runs the health checker of persistent instances. The registry server may start before the cluster is reachable or
 // its user has permission, so a failed start is retried.
 import { type HealthChecker, Registry } from "../../recipes/internal.ts";
+import type { Clock } from "../../sdk/clock.ts";
 import type { Client } from "../../sdk/index.ts";
-import type { Clock } from "../../server/lib/clock.ts";
 import type { Logger } from "../../server/lib/logger.ts";
 import { createSampledLogger } from "../../server/lib/sampled-logger.ts";
 import { sleep } from "../../server/lib/sleep.ts";

@@ -7,7 +7,7 @@ import {
   warningWeightAnnotation,
   warningWeightOf,
 } from "../../recipes/internal.ts";
-import { fieldsOf, parseFields } from "../../server/lib/json-fields.ts";
+import { fieldsOf, parseFields } from "../../sdk/internal/json-fields.ts";
 
 export interface Instance {
   readonly service: string;

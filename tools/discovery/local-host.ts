@@ -4,6 +4,7 @@
 import { once } from "node:events";
 import { BlockList, connect, isIP, isIPv6 } from "node:net";
 import type { NetworkInterfaceInfo } from "node:os";
+import type { Clock } from "../../sdk/clock.ts";
 import { dialsOwnMachine, familyOf, isLoopbackHost } from "../../sdk/internal/loopback.ts";
 import {
   defaultRouteProbe,
@@ -12,7 +13,6 @@ import {
   listInterfaces,
   sourceAddress,
 } from "../../sdk/internal/own-address.ts";
-import type { Clock } from "../../server/lib/clock.ts";
 
 export interface LocalHost {
   /** The IP address at which other hosts reach this one, or `undefined` while that is unknown. */

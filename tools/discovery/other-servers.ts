@@ -4,7 +4,7 @@ import { lookup } from "node:dns/promises";
 import { get as getHttp } from "node:http";
 import { get as getHttps } from "node:https";
 import { urlToHttpOptions } from "node:url";
-import type { Clock } from "../../server/lib/clock.ts";
+import type { Clock } from "../../sdk/clock.ts";
 import type { Logger } from "../../server/lib/logger.ts";
 import { raceTimeout, sleep } from "../../server/lib/sleep.ts";
 import type { RegistryView } from "./registry-view.ts";

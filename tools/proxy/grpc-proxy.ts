@@ -2,9 +2,9 @@
 
 import { getHeapStatistics } from "node:v8";
 import { WatchRequest } from "../../proto/gen/etcdserverpb/rpc.ts";
+import type { Clock } from "../../sdk/clock.ts";
 import type { Client } from "../../sdk/index.ts";
 import { QuorateError } from "../../sdk/index.ts";
-import type { Clock } from "../../server/lib/clock.ts";
 import { type AllowedSites, noOtherSites } from "../../server/lib/foreign-requests.ts";
 import type { Logger } from "../../server/lib/logger.ts";
 import { MemoryBudget } from "../../server/lib/memory-budget.ts";

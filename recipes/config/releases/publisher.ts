@@ -1,8 +1,8 @@
 // What all operations on the releases of one configuration share: access to its keys, its encryption keys, the author,
 // and the form of results and errors.
 import { hostname, userInfo } from "node:os";
+import type { Clock } from "../../../sdk/clock.ts";
 import { type CallOptions, type Client, QuorateError } from "../../../sdk/index.ts";
-import type { Clock } from "../../../sdk/internal/clock.ts";
 import { randomUuid } from "../../../sdk/internal/random.ts";
 import { toMs } from "../../../sdk/internal.ts";
 import { ConfigError, type ConfigIssue } from "../../config/config-error.ts";

@@ -3,8 +3,8 @@
 // process watches: its endpoint key, or its status key while it is unhealthy or drained. Resolvers apply a request in
 // the endpoint key as soon as it is written. The process confirms by rewriting or deleting the key.
 
+import type { Timer } from "../../../sdk/clock.ts";
 import { bytesCodec, type CallOptions, type Client, compare, type KeyValue, op } from "../../../sdk/index.ts";
-import type { Timer } from "../../../sdk/internal/clock.ts";
 import { withOutcome } from "../../errors.ts";
 import { cleanupTimeoutMs, retry, waitForCluster } from "../../internal/waiting.ts";
 import {

@@ -1,8 +1,8 @@
 // A name resolver for @grpc/grpc-js: `new SomeClient("quorate:///billing", ...)`. The caller passes in the module,
 // because the resolver must be registered with the same copy of grpc-js that creates the channels.
 
+import type { Timer } from "../../../sdk/clock.ts";
 import { InvalidArgumentError } from "../../../sdk/index.ts";
-import type { Timer } from "../../../sdk/internal/clock.ts";
 import { sharedState } from "../../../sdk/internal/copies.ts";
 import { checkOptions } from "../../../sdk/internal/options.ts";
 import { grpcStatus } from "../../../sdk/internal.ts";

@@ -1,8 +1,9 @@
 // Runs an instance's health check periodically and decides whether the instance is healthy.
 
+import { type Clock } from "../../../sdk/clock.ts";
 import type { Duration } from "../../../sdk/index.ts";
 import { raceAbort } from "../../../sdk/internal/abort.ts";
-import { type Clock, sleep } from "../../../sdk/internal/clock.ts";
+import { sleep } from "../../../sdk/internal/clock.ts";
 import { checkOptions } from "../../../sdk/internal/options.ts";
 import { toMs } from "../../../sdk/internal.ts";
 import { anySignal } from "../../internal/waiting.ts";

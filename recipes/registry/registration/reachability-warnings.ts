@@ -1,6 +1,7 @@
 // Warns of a registration that is stored, but that callers cannot use.
 
-import { type Clock, repeat, type Timer } from "../../../sdk/internal/clock.ts";
+import { type Clock, type Timer } from "../../../sdk/clock.ts";
+import { repeat } from "../../../sdk/internal/clock.ts";
 import { isLoopbackHost } from "../../../sdk/internal/loopback.ts";
 import { listInterfaces } from "../../../sdk/internal/own-address.ts";
 import type { Warn } from "../../../sdk/internal/warn.ts";

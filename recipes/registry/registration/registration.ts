@@ -1,5 +1,6 @@
 // A registered service instance. Unlike a lock, a registration is restored automatically after an outage.
 
+import { type Timer } from "../../../sdk/clock.ts";
 import {
   AbortError,
   type CallOptions,
@@ -10,7 +11,7 @@ import {
 } from "../../../sdk/index.ts";
 import { raceAbort } from "../../../sdk/internal/abort.ts";
 import { ContextEmitter } from "../../../sdk/internal/async-context.ts";
-import { type Timer, timeoutSignal } from "../../../sdk/internal/clock.ts";
+import { timeoutSignal } from "../../../sdk/internal/clock.ts";
 import { checkOptions } from "../../../sdk/internal/options.ts";
 import { randomUuid } from "../../../sdk/internal/random.ts";
 import { safeEmit } from "../../../sdk/internal/safe-emit.ts";

@@ -1,6 +1,6 @@
 // The wall clock that proposals are stamped with. It is this member's own, unless the other members outvote it, so in a
 // cluster of three or more one wrong clock does not affect the recorded times.
-import type { Clock } from "../../lib/clock.ts";
+import type { Clock } from "../../../sdk/clock.ts";
 import type { Logger } from "../../lib/logger.ts";
 
 export interface ClusterClockOptions {

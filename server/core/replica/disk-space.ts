@@ -3,7 +3,7 @@
 //
 // The disk counts as full while there is still space for the reserve, so a store that fills its own disk stops in time.
 // The reserve file protects that space from other processes, and is deleted when the space is needed.
-import type { Clock } from "../../lib/clock.ts";
+import type { Clock } from "../../../sdk/clock.ts";
 import type { Disk } from "../../lib/disk.ts";
 import type { Logger } from "../../lib/logger.ts";
 import type { Backend } from "../storage/backend.ts";

@@ -1,7 +1,7 @@
 // Handles requests that only the leader can serve: lease renewal, lease TTL and learner promotion. Followers forward
 // them to the leader, and retry if the leader changes.
 
-import type { Clock } from "../../lib/clock.ts";
+import type { Clock } from "../../../sdk/clock.ts";
 import { sleep } from "../../lib/sleep.ts";
 import type { RoleState } from "../raft/types.ts";
 import { StateError, type StateErrorCode, stateErrorCodes } from "../state/errors.ts";

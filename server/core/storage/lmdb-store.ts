@@ -3,12 +3,12 @@
 
 import { mkdirSync } from "node:fs";
 import { rm } from "node:fs/promises";
+import type { Clock } from "../../../sdk/clock.ts";
+import { nextTurn } from "../../../sdk/internal/clock.ts";
 import { assert } from "../../lib/assert.ts";
 import type { ByteString } from "../../lib/byte-string.ts";
-import type { Clock } from "../../lib/clock.ts";
 import { type Logger, silentLogger } from "../../lib/logger.ts";
 import type { Histogram, Metrics } from "../../lib/metrics/metrics.ts";
-import { nextTurn } from "../../lib/sleep.ts";
 import {
   CorruptRecordError,
   type Row,

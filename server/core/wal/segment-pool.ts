@@ -1,7 +1,7 @@
 // Preallocates the next WAL segment, so that writes do not wait for it. A full disk is detected here, while the rest of
 // the current segment is still available.
 import { join } from "node:path";
-import type { Clock } from "../../lib/clock.ts";
+import type { Clock } from "../../../sdk/clock.ts";
 import { dataFiles } from "../../lib/data-files.ts";
 import type { Disk, DiskFile } from "../../lib/disk.ts";
 import { isNoSpaceError } from "../../lib/disk.ts";

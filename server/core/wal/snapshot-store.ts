@@ -6,9 +6,9 @@
 
 import { createHash } from "node:crypto";
 import { dirname, join } from "node:path";
-import type { Clock } from "../../lib/clock.ts";
+import type { Clock } from "../../../sdk/clock.ts";
+import { nextTurn } from "../../../sdk/internal/clock.ts";
 import type { Disk, DiskFile } from "../../lib/disk.ts";
-import { nextTurn } from "../../lib/sleep.ts";
 import { Spool, type SpoolSource } from "../../lib/spool.ts";
 import type { EntryId } from "../raft/types.ts";
 import { WalError } from "./wal-error.ts";

@@ -3,8 +3,8 @@
 // Saves that arrive during an fsync are batched into the next frame, so the fsync rate depends on the disk and not on
 // the request rate. Only one frame is in flight at a time, which recovery relies on (frame-codec.ts).
 import { dirname } from "node:path";
+import type { Clock } from "../../../sdk/clock.ts";
 import { assert } from "../../lib/assert.ts";
-import type { Clock } from "../../lib/clock.ts";
 import type { Disk } from "../../lib/disk.ts";
 import type { Logger } from "../../lib/logger.ts";
 import type { Counter, Histogram, Metrics } from "../../lib/metrics/metrics.ts";

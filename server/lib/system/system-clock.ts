@@ -1,7 +1,7 @@
 // The real clock. Its timers are unref'd by default; only open sockets and files keep the process alive.
 import { performance } from "node:perf_hooks";
+import type { Clock } from "../../../sdk/clock.ts";
 import { longTimersOf } from "../../../sdk/internal/clock.ts";
-import type { Clock } from "../clock.ts";
 
 // Captured at load time, so that fake timers do not affect the server; see microtask.ts.
 const { clearTimeout, setImmediate, setTimeout } = globalThis;

@@ -1,6 +1,6 @@
 // Formats log entries as lines of text. The JSON format uses etcd's keys, so existing log tooling works. Lines are
 // passed to the caller's `write`, which must not throw.
-import { escapeControls } from "../escape-controls.ts";
+import { escapeControls } from "../../../sdk/internal/escape-controls.ts";
 import { auditCaller, type LogFields, type Logger, type LogLevel, logLevelRank } from "../logger.ts";
 
 /**

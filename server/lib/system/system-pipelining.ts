@@ -1,7 +1,7 @@
 // Node.js parses and starts all the HTTP/1.1 requests that have arrived on a connection without yielding, even thousands.
 import { IncomingMessage } from "node:http";
 import type { Socket } from "node:net";
-import { nextTurn } from "../sleep.ts";
+import { nextTurn } from "../../../sdk/internal/clock.ts";
 import { systemClock } from "./system-clock.ts";
 
 const maxRequestsPerTurn = 16;

@@ -1,10 +1,10 @@
 // A founding member that has lost both its data and its rejoin file, as a recreated container does, has one sign left
 // that its cluster exists: the other members keep dialing its peer URL.
 import { join } from "node:path";
+import type { Clock } from "../../../sdk/clock.ts";
 import type { MemberConfig } from "../../config.ts";
 import { areLoopback, isValidPeerUrl } from "../../core/replica/membership/peer-urls.ts";
 import { readCheckedJson, writeCheckedJson } from "../../lib/checked-json.ts";
-import type { Clock } from "../../lib/clock.ts";
 import { dataFiles } from "../../lib/data-files.ts";
 import type { Disk } from "../../lib/disk.ts";
 import type { Logger } from "../../lib/logger.ts";

@@ -3,6 +3,7 @@
 // on the order in which a deployment tool applies, prunes or repeats its steps.
 import { existsSync, rmSync } from "node:fs";
 import { join } from "node:path";
+import type { Clock } from "../../../sdk/clock.ts";
 import {
   BackupLocationError,
   isS3Url,
@@ -12,7 +13,6 @@ import {
   withLocation,
 } from "../../backup/location.ts";
 import type { MemberConfig } from "../../config.ts";
-import type { Clock } from "../../lib/clock.ts";
 import { dataFiles } from "../../lib/data-files.ts";
 import type { Logger } from "../../lib/logger.ts";
 import { lockDir } from "../datadir/dir-lock.ts";

@@ -1,6 +1,7 @@
 // Asks a running cluster for a new ID or for a repair, and asks the other initial members whether a cluster exists. A
 // member waits for an answer for as long as necessary: silence never means that there is no cluster.
 import { join } from "node:path";
+import type { Clock } from "../../../sdk/clock.ts";
 import type { MemberConfig } from "../../config.ts";
 import type {
   JoinRequest,
@@ -13,7 +14,6 @@ import { memberIdOf } from "../../core/state/cluster/member-id.ts";
 import { acceptedFeatureVersions } from "../../core/state/feature-version.ts";
 import { assert } from "../../lib/assert.ts";
 import { readCheckedJson, writeCheckedJson } from "../../lib/checked-json.ts";
-import type { Clock } from "../../lib/clock.ts";
 import { dataFiles } from "../../lib/data-files.ts";
 import type { Disk } from "../../lib/disk.ts";
 import type { Logger } from "../../lib/logger.ts";

@@ -1,9 +1,9 @@
 // Before a new member takes part in Raft, a majority of the other voters must record its data directory ID. Until then,
 // Raft receives no messages. peers/peer-verifier.ts explains why.
 import { join } from "node:path";
+import type { Clock, Timer } from "../../../sdk/clock.ts";
 import type { ConfState } from "../../core/raft/types.ts";
 import type { Transport } from "../../core/replica/transport.ts";
-import type { Clock, Timer } from "../../lib/clock.ts";
 import { dataFiles } from "../../lib/data-files.ts";
 import type { Disk } from "../../lib/disk.ts";
 import type { Logger } from "../../lib/logger.ts";

@@ -7,9 +7,9 @@
 // `restore.json` carries the settings from the restore to the first start. A start that is interrupted begins again.
 import { connect } from "node:net";
 import { join } from "node:path";
+import type { Clock } from "../../../sdk/clock.ts";
 import { withLookupHints } from "../../../sdk/internal/own-address.ts";
 import { readCheckedJson, writeCheckedJson } from "../../lib/checked-json.ts";
-import type { Clock } from "../../lib/clock.ts";
 import { dataFiles } from "../../lib/data-files.ts";
 import type { Disk } from "../../lib/disk.ts";
 import type { Logger } from "../../lib/logger.ts";

@@ -1,5 +1,5 @@
 // The audit log of one member: completes events, limits the rate of those that anyone can cause, and writes them.
-import type { Clock, Timer } from "../../lib/clock.ts";
+import type { Clock, Timer } from "../../../sdk/clock.ts";
 import type { LogFields, Logger } from "../../lib/logger.ts";
 import type { Counter, Metrics } from "../../lib/metrics/metrics.ts";
 

@@ -1,11 +1,11 @@
 // Authenticates and authorizes RPCs for the interceptor. While auth is disabled, this costs one boolean check.
 
 import { ServerError, Status } from "nice-grpc-common";
+import type { Clock } from "../../../sdk/clock.ts";
 import type { Principal } from "../../core/state/auth/auth-command.ts";
 import type { AuthState } from "../../core/state/auth/authorize.ts";
 import { nameOfText } from "../../core/state/auth/user-role-codec.ts";
 import { StateError } from "../../core/state/errors.ts";
-import type { Clock } from "../../lib/clock.ts";
 import type { CallContext, ConnectionInfo } from "../../transport/call-context.ts";
 import { AccessError } from "./access-error.ts";
 import type { AccessRule } from "./access-table.ts";

@@ -18,10 +18,10 @@ import {
   WatchCreateRequest_FilterType,
 } from "../../../proto/gen/etcdserverpb/rpc.ts";
 import { Event_EventType, type KeyValue } from "../../../proto/gen/mvccpb/kv.ts";
+import type { Clock } from "../../../sdk/clock.ts";
 import { backoffMs, noJitter } from "../../../sdk/internal/backoff.ts";
 import type { Principal } from "../../core/state/auth/auth-command.ts";
 import { type ByteString, byteStringFrom, bytesOf, endOfPrefix } from "../../lib/byte-string.ts";
-import type { Clock } from "../../lib/clock.ts";
 import { sleep } from "../../lib/sleep.ts";
 import type { CallContext } from "../../transport/call-context.ts";
 import type { Pacer } from "../../transport/pacer.ts";

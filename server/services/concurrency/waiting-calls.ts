@@ -3,13 +3,13 @@
 
 import { ServerError, Status } from "nice-grpc-common";
 import { TxnRequest } from "../../../proto/gen/etcdserverpb/rpc.ts";
+import type { Clock } from "../../../sdk/clock.ts";
 import { backoffMs } from "../../../sdk/internal/backoff.ts";
 import { ReplicaError } from "../../core/replica/errors.ts";
 import type { Replica } from "../../core/replica/replica.ts";
 import type { Principal } from "../../core/state/auth/auth-command.ts";
 import { decodeTxn } from "../../core/state/request-codec.ts";
 import { AbortError } from "../../lib/abort.ts";
-import type { Clock } from "../../lib/clock.ts";
 import type { Logger } from "../../lib/logger.ts";
 import { MemoryBudget } from "../../lib/memory-budget.ts";
 import { raceTimeout, sleep } from "../../lib/sleep.ts";

@@ -1,8 +1,8 @@
 // The /debug/ endpoints: /debug/vars, /debug/pprof (with --enable-pprof) and /debug/log-level.
 
+import { parseFields } from "../../../sdk/internal/json-fields.ts";
 import { isLoopbackHost } from "../../../sdk/internal/loopback.ts";
 import { hostNameOf } from "../../lib/foreign-requests.ts";
-import { parseFields } from "../../lib/json-fields.ts";
 import type { MutableLogLevel } from "../../lib/logger.ts";
 import {
   type HttpHandler,

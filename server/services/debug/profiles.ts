@@ -1,6 +1,6 @@
 // CPU and heap profiles of this process, collected by V8 and encoded for pprof.
 import { type HeapProfiler, type Profiler, Session } from "node:inspector/promises";
-import type { Clock } from "../../lib/clock.ts";
+import type { Clock } from "../../../sdk/clock.ts";
 import { sleep } from "../../lib/sleep.ts";
 import { encodeProfile, type Frame, type Sample } from "./pprof-format.ts";
 

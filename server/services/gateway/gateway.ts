@@ -3,10 +3,10 @@
 
 import { ServerError, Status } from "nice-grpc-common";
 import { type MethodShape, methodShapes } from "../../../proto/gen/descriptors.ts";
+import type { Clock } from "../../../sdk/clock.ts";
+import { nextTurn } from "../../../sdk/internal/clock.ts";
 import { byteStringFrom } from "../../lib/byte-string.ts";
-import type { Clock } from "../../lib/clock.ts";
 import { MemoryBudget } from "../../lib/memory-budget.ts";
-import { nextTurn } from "../../lib/sleep.ts";
 import type { GrpcStatus } from "../../transport/grpc/grpc-status.ts";
 import type { HttpRequest } from "../../transport/http/http-handler.ts";
 import { ChunkStart, discardBody, type HttpHandler, type HttpResponse } from "../../transport/http/http-handler.ts";

@@ -5,11 +5,11 @@ import type {
   CertificateRenewRequest,
   CertificateStoredRequest,
 } from "../../../proto/gen/quoratepb/certificate.ts";
+import type { Clock } from "../../../sdk/clock.ts";
 import { expiryMsOf } from "../../../sdk/internal/renewable-certificate.ts";
 import type { Replica } from "../../core/replica/replica.ts";
 import { systemUser } from "../../core/state/auth/auth-command.ts";
 import { nameOfText } from "../../core/state/auth/user-role-codec.ts";
-import type { Clock } from "../../lib/clock.ts";
 import type { Logger } from "../../lib/logger.ts";
 import {
   findRenewal,

@@ -2,12 +2,12 @@
 
 import { ServerError, Status } from "nice-grpc-common";
 import { ClusterDefinition, type Member as WireMember } from "../../../proto/gen/etcdserverpb/rpc.ts";
+import type { Clock } from "../../../sdk/clock.ts";
 import { ReplicaError } from "../../core/replica/errors.ts";
 import { isValidPeerUrl } from "../../core/replica/membership/peer-urls.ts";
 import type { Member } from "../../core/state/cluster/member-codec.ts";
 import { memberIdOf } from "../../core/state/cluster/member-id.ts";
 import type { MembershipCommand } from "../../core/state/command.ts";
-import type { Clock } from "../../lib/clock.ts";
 import type { CallContext } from "../../transport/call-context.ts";
 import type { Caller } from "../auth/caller.ts";
 import { type BoundService, bindService } from "./bound-service.ts";

@@ -1,6 +1,7 @@
 // The KV service. Writes are proposed to Raft, and reads are served from the local store.
 
 import { ServerError, Status } from "nice-grpc-common";
+import type { Clock } from "../../../sdk/clock.ts";
 import { hasDeletedRange } from "../../core/replica/describe-command.ts";
 import { ReplicaError } from "../../core/replica/errors.ts";
 import type { OutcomeWaiter } from "../../core/replica/proposals/table.ts";
@@ -22,7 +23,6 @@ import type { ApplyOutcome, CommandResult } from "../../core/state/outcome.ts";
 import { keyValuesField, type RangeResult } from "../../core/state/range-read.ts";
 import { assert } from "../../lib/assert.ts";
 import { asBuffer, type ByteString } from "../../lib/byte-string.ts";
-import type { Clock } from "../../lib/clock.ts";
 import { type Metrics, OutcomeDurations } from "../../lib/metrics/metrics.ts";
 import type { CallContext } from "../../transport/call-context.ts";
 import type { EncodedMessage } from "../../transport/grpc/encoded-message.ts";

@@ -2,13 +2,13 @@
 
 import { ServerError, Status } from "nice-grpc-common";
 import { QuotaDefinition, type UserResources } from "../../../proto/gen/quoratepb/quota.ts";
+import type { Clock } from "../../../sdk/clock.ts";
 import type { Replica } from "../../core/replica/replica.ts";
 import type { UserPermissions } from "../../core/state/auth/auth-store.ts";
 import { nameOfText, textOfName } from "../../core/state/auth/user-role-codec.ts";
 import { visitPage } from "../../core/state/quota/measure.ts";
 import { WorkBudget } from "../../core/state/work-budget.ts";
 import { type ByteString, byteStringFrom, bytesOf, endOfPrefix } from "../../lib/byte-string.ts";
-import type { Clock } from "../../lib/clock.ts";
 import { groupOf, PrefixGroups } from "../../lib/collections/prefix-groups.ts";
 import type { Caller } from "../auth/caller.ts";
 import type { QuotaMonitor } from "../quota/quota-monitor.ts";

@@ -2,8 +2,8 @@
 
 import { ServerError, Status } from "nice-grpc-common";
 import { JoinTokensDefinition, type TokenInfo } from "../../../proto/gen/quoratepb/token.ts";
+import type { Clock } from "../../../sdk/clock.ts";
 import { joinSettingsOf, type OwnBackupSettings } from "../../backup/join-settings.ts";
-import type { Clock } from "../../lib/clock.ts";
 import {
   formatJoinToken,
   generateJoinToken,

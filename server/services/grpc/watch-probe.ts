@@ -1,10 +1,11 @@
 // Responds to the SDK's probes of a watch stream. A probe is a create request that any etcd server rejects. Our rejection
 // also says how far this member may lag, so that a partitioned or stalled member cannot make a watch seem current, and
 // which of the stream's watchers are behind the member.
+
+import type { Clock } from "../../../sdk/clock.ts";
 import { ReplicaError } from "../../core/replica/errors.ts";
 import type { WatchCreate, WatchHub } from "../../core/watch/watch-hub.ts";
 import type { WatchStream } from "../../core/watch/watch-stream.ts";
-import type { Clock } from "../../lib/clock.ts";
 import { raceTimeout } from "../../lib/sleep.ts";
 
 /** Probes share a read barrier for this long, so that their cost does not grow with the number of clients. */

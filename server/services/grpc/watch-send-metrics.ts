@@ -1,7 +1,7 @@
 // The `etcd_debugging_server_watch_send_loop_*` histograms: the time to encode and write watch responses.
 
+import type { Clock } from "../../../sdk/clock.ts";
 import type { WatchMessage } from "../../core/watch/watch-stream.ts";
-import type { Clock } from "../../lib/clock.ts";
 import type { Histogram, Metrics } from "../../lib/metrics/metrics.ts";
 
 export class WatchSendMetrics {

@@ -5,14 +5,14 @@ import {
   WatchCreateRequest_FilterType,
   type WatchRequest,
 } from "../../../proto/gen/etcdserverpb/rpc.ts";
+import type { Clock, Timer } from "../../../sdk/clock.ts";
+import { nextTurn, repeat } from "../../../sdk/internal/clock.ts";
 import { keyRangeOf } from "../../core/state/key-range.ts";
 import type { WatchCreate, WatchHub } from "../../core/watch/watch-hub.ts";
 import { byteStringFrom } from "../../lib/byte-string.ts";
-import type { Clock, Timer } from "../../lib/clock.ts";
 import type { Logger } from "../../lib/logger.ts";
 import type { Metrics } from "../../lib/metrics/metrics.ts";
 import type { Random } from "../../lib/random.ts";
-import { nextTurn, repeat } from "../../lib/sleep.ts";
 import { clampToSafeInteger } from "../../lib/wire/wire-reader.ts";
 import type { CallContext } from "../../transport/call-context.ts";
 import type { EncodedMessage } from "../../transport/grpc/encoded-message.ts";

@@ -12,10 +12,10 @@ import {
   StatusResponse,
 } from "../../../proto/gen/etcdserverpb/rpc.ts";
 import { Event_EventType, type KeyValue } from "../../../proto/gen/mvccpb/kv.ts";
-import type { Clock } from "../../lib/clock.ts";
+import type { Clock } from "../../../sdk/clock.ts";
+import { nextTurn } from "../../../sdk/internal/clock.ts";
 import type { MemoryBudget } from "../../lib/memory-budget.ts";
 import type { Random } from "../../lib/random.ts";
-import { nextTurn } from "../../lib/sleep.ts";
 import type { HttpHandler, HttpRequest, HttpResponse } from "../../transport/http/http-handler.ts";
 import { plainText } from "../../transport/http/http-handler.ts";
 import { certificateRemedyOf } from "../auth/http-identity.ts";

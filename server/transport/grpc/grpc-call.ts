@@ -2,7 +2,7 @@
 // request messages.
 
 import { Status } from "nice-grpc-common";
-import type { Timer } from "../../lib/clock.ts";
+import type { Timer } from "../../../sdk/clock.ts";
 import type { MemoryBudget } from "../../lib/memory-budget.ts";
 import { putBytes, putUint32 } from "../../lib/wire/wire-put.ts";
 import type { RequestMetadata } from "../call-context.ts";

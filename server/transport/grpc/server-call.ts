@@ -2,8 +2,8 @@
 // its handler. This class runs the handler, applies the deadline and the request budget, and notifies the observer.
 
 import { Status } from "nice-grpc-common";
+import type { Clock, Timer } from "../../../sdk/clock.ts";
 import { InvariantError } from "../../lib/assert.ts";
-import type { Clock, Timer } from "../../lib/clock.ts";
 import type { MemoryBudget } from "../../lib/memory-budget.ts";
 import { queueMicrotask } from "../../lib/microtask.ts";
 import {

@@ -3,9 +3,10 @@
 
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from "node:http";
 import type { Duplex } from "node:stream";
+import type { Clock, Timer } from "../../../sdk/clock.ts";
+import { nextTurn } from "../../../sdk/internal/clock.ts";
 import { assert } from "../../lib/assert.ts";
-import type { Clock, Timer } from "../../lib/clock.ts";
-import { nextTurn, sleep } from "../../lib/sleep.ts";
+import { sleep } from "../../lib/sleep.ts";
 import { PipeliningLimit } from "../../lib/system/system-pipelining.ts";
 import type { ConnectionInfo } from "../call-context.ts";
 import { CallAborted } from "../grpc/grpc-status.ts";

@@ -5,7 +5,7 @@
 //
 // Short iterations also matter because libuv accepts only one connection per iteration. While connections arrive,
 // deferred input therefore waits for up to another slice.
-import type { Clock } from "../../lib/clock.ts";
+import type { Clock } from "../../../sdk/clock.ts";
 import { type Tenant, TenantQueue } from "../../lib/collections/tenant-queue.ts";
 import type { MemoryBudget } from "../../lib/memory-budget.ts";
 

@@ -6,7 +6,7 @@ import { constants, type X509Certificate } from "node:crypto";
 import { readFile, stat } from "node:fs/promises";
 import type { SecureVersion } from "node:tls";
 import { createSecureContext, type SecureContextOptions } from "node:tls";
-import type { Clock, Timer } from "../../lib/clock.ts";
+import type { Clock, Timer } from "../../../sdk/clock.ts";
 import type { Logger } from "../../lib/logger.ts";
 import { authoritiesOf } from "./certificate.ts";
 import type { ClientRules } from "./client-verifier.ts";

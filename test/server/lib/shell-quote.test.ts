@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
 import { test } from "node:test";
-import { shellQuote, shellQuotePositional } from "../../../server/lib/shell-quote.ts";
+import { shellQuote, shellQuotePositional } from "../../../sdk/internal/shell-quote.ts";
 
 const names = [
   "orders/42",

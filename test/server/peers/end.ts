@@ -1,9 +1,9 @@
 // One side of a peer connection, over real sockets.
 import assert from "node:assert/strict";
+import type { Clock } from "../../../sdk/clock.ts";
 import type { Message } from "../../../server/core/raft/message.ts";
 import type { PeerHandler } from "../../../server/core/replica/transport.ts";
 import { supportedFeatureVersions } from "../../../server/core/state/feature-version.ts";
-import type { Clock } from "../../../server/lib/clock.ts";
 import { silentLogger } from "../../../server/lib/logger.ts";
 import { type Metrics, noMetrics } from "../../../server/lib/metrics/metrics.ts";
 import { createRandom } from "../../../server/lib/random.ts";

@@ -10,7 +10,7 @@ import { text } from "node:stream/consumers";
 import { mock } from "node:test";
 import { setImmediate } from "node:timers/promises";
 import { connect } from "node:tls";
-import type { Clock } from "../../../server/lib/clock.ts";
+import type { Clock } from "../../../sdk/clock.ts";
 import type { Logger } from "../../../server/lib/logger.ts";
 import { systemClock } from "../../../server/lib/system/system-clock.ts";
 import { startWithRepairs } from "../../../server/lifecycle/restart.ts";

@@ -1,8 +1,8 @@
 // The health monitor behind the overview page.
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import type { Clock } from "../../../sdk/clock.ts";
 import { type Client, connect } from "../../../sdk/index.ts";
-import type { Clock } from "../../../server/lib/clock.ts";
 import { silentLogger } from "../../../server/lib/logger.ts";
 import { systemClock } from "../../../server/lib/system/system-clock.ts";
 import { startTestServer, type TestServer } from "../../../server/testing/index.ts";

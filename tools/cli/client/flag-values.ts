@@ -1,8 +1,13 @@
 // Typed access to the flags of a client command. Precedence: command line, environment variable, default.
 
 import type { Context } from "../../../sdk/context.ts";
-import { variableText } from "../../../sdk/internal/value-syntax.ts";
-import { describeStrayLineEnd, parseDurationMs, parseSizeBytes, splitList } from "../../../server/lib/user-input.ts";
+import {
+  describeStrayLineEnd,
+  parseDurationMs,
+  parseSizeBytes,
+  splitList,
+  variableText,
+} from "../../../sdk/internal/value-syntax.ts";
 import type { Flag, FlagType } from "../flag.ts";
 import { parseBoolean } from "../serve/flag-value.ts";
 import { CommandError, exitStatus } from "./command-error.ts";

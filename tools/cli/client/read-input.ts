@@ -1,7 +1,8 @@
 // Reads the files and the standard input of a command, up to a limit. A pipe or a device has no size to check beforehand.
 
 import { closeSync, openSync, readSync } from "node:fs";
-import { decodeFile, decodePem, type PemKind } from "../../../server/lib/user-input.ts";
+import { decodePem, type PemKind } from "../../../sdk/internal/pem.ts";
+import { decodeFile } from "../../../sdk/internal/text.ts";
 import { badArguments, CommandError, exitStatus } from "./command-error.ts";
 
 /** The largest request that a member can be set to accept. */

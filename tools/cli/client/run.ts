@@ -2,7 +2,7 @@
 
 import { grpcStatus } from "../../../sdk/connection/grpc-status.ts";
 import { AuthError, QuorateError } from "../../../sdk/errors.ts";
-import { escapeControlsInLines } from "../../../server/lib/escape-controls.ts";
+import { escapeControlsInLines } from "../../../sdk/internal/escape-controls.ts";
 import { localCredentials, needsSudo, pkiDirOf } from "../credentials/local-credentials.ts";
 import { withTlsFlags } from "../credentials/tls-advice.ts";
 import { withNpxPrefix } from "../npx-prefix.ts";

@@ -4,8 +4,8 @@
 import { resolve } from "node:path";
 import { maxYamlBytes } from "../../../recipes/internal.ts";
 import type { Client, RolePermission } from "../../../sdk/index.ts";
+import { shellQuote } from "../../../sdk/internal/shell-quote.ts";
 import { rpcMethods } from "../../../sdk/internal.ts";
-import { shellQuote } from "../../../server/lib/shell-quote.ts";
 import { ignoreCodes } from "../../diagnostics/client-errors.ts";
 import { carryOut, confirmChanges, deleteApplication, repeatable, resumable } from "../app/carry-out.ts";
 import {

@@ -1,9 +1,9 @@
 // `check perf|datascale`: write throughput and memory usage checks, with etcdctl's workloads.
 
 import type { Client } from "../../../sdk/index.ts";
+import { shellQuote, shellQuotePositional } from "../../../sdk/internal/shell-quote.ts";
 import { readTls as loadTls, rpcMethods } from "../../../sdk/internal.ts";
 import { goQuote } from "../../../server/lib/go-text.ts";
-import { shellQuote, shellQuotePositional } from "../../../server/lib/shell-quote.ts";
 import { httpGetText } from "../../../server/lib/system/system-http-get.ts";
 import type { Command } from "../client/command.ts";
 import { CommandError, exitStatus, SilentExit } from "../client/command-error.ts";

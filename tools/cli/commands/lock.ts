@@ -2,8 +2,8 @@
 
 import { RangeRequest } from "../../../proto/gen/etcdserverpb/rpc.ts";
 import { type HeldLock, Mutex, openSession } from "../../../recipes/internal.ts";
+import { shellQuotePositional } from "../../../sdk/internal/shell-quote.ts";
 import { rpcMethods } from "../../../sdk/internal.ts";
-import { shellQuotePositional } from "../../../server/lib/shell-quote.ts";
 import { acquireWithin } from "../client/acquire-within.ts";
 import type { Command } from "../client/command.ts";
 import { badArguments, CommandError, exitStatus, SilentExit } from "../client/command-error.ts";

@@ -2,8 +2,8 @@
 
 import type { QuotaListResponse } from "../../../proto/gen/quoratepb/quota.ts";
 import { sleep, systemClock } from "../../../sdk/internal/clock.ts";
+import { parseLimitedJson } from "../../../sdk/internal/json-fields.ts";
 import { maxPrefixBytes, maxQuotas } from "../../../server/core/state/quota/quota-table.ts";
-import { parseLimitedJson } from "../../../server/lib/json-fields.ts";
 import { size } from "../../diagnostics/finding.ts";
 import type { Command } from "../client/command.ts";
 import { badArguments, CommandError, exitStatus } from "../client/command-error.ts";

@@ -2,12 +2,12 @@
 
 import { statSync } from "node:fs";
 import { join, resolve } from "node:path";
+import { shellQuote } from "../../../sdk/internal/shell-quote.ts";
 import { BboltReader, CorruptFileError } from "../../../server/backup/bbolt/file-reader.ts";
 import { keyValueHashOf, statusOf } from "../../../server/backup/bbolt/hashes.ts";
 import { defaultPeerUrls } from "../../../server/core/replica/membership/peer-urls.ts";
 import { dataFiles } from "../../../server/lib/data-files.ts";
 import type { Logger } from "../../../server/lib/logger.ts";
-import { shellQuote } from "../../../server/lib/shell-quote.ts";
 import { systemClock } from "../../../server/lib/system/system-clock.ts";
 import { openForReading } from "../../../server/lib/system/system-read-file.ts";
 import type { RestoreOptions, RestoreResult } from "../../../server/lifecycle/bootstrap/restore.ts";

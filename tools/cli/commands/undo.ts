@@ -2,7 +2,7 @@
 
 import { rm } from "node:fs/promises";
 import { QuorateError } from "../../../sdk/index.ts";
-import { shellQuote } from "../../../server/lib/shell-quote.ts";
+import { shellQuote } from "../../../sdk/internal/shell-quote.ts";
 import type { Command } from "../client/command.ts";
 import { badArguments, CommandError, exitStatus, SilentExit } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";

@@ -15,7 +15,7 @@ import {
   requirePath,
   valueAt,
 } from "../../../recipes/internal.ts";
-import { shellQuotePositional } from "../../../server/lib/shell-quote.ts";
+import { shellQuotePositional } from "../../../sdk/internal/shell-quote.ts";
 import type { Command } from "../client/command.ts";
 import { badArguments, CommandError, exitStatus } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";

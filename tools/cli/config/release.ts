@@ -13,7 +13,7 @@ import {
   requirePath,
 } from "../../../recipes/internal.ts";
 import { QuorateError } from "../../../sdk/index.ts";
-import { decodeExactly } from "../../../server/lib/user-input.ts";
+import { decodeExactly } from "../../../sdk/internal/text.ts";
 import type { Command } from "../client/command.ts";
 import { badArguments, CommandError, exitStatus } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";

@@ -5,7 +5,7 @@ import { basename, join } from "node:path";
 import { decodeJwt, errors } from "jose";
 import type { Context } from "../../../sdk/context.ts";
 import { renewalTtlMsOf } from "../../../sdk/internal/renewable-certificate.ts";
-import { shellQuote } from "../../../server/lib/shell-quote.ts";
+import { shellQuote } from "../../../sdk/internal/shell-quote.ts";
 import { certificateNames } from "../../../server/transport/tls/certificate.ts";
 import { cannotReplace, readOutputFile } from "../client/output-file.ts";
 

@@ -1,8 +1,8 @@
 // `-w simple`: the default plain-text format.
 
+import { escapeControls } from "../../../sdk/internal/escape-controls.ts";
 import type { wire, wireKv } from "../../../sdk/internal.ts";
 import { prefixEnd } from "../../../sdk/keys/keys.ts";
-import { escapeControls } from "../../../server/lib/escape-controls.ts";
 import { goDuration, goSize, hexBytes, leaseId } from "../../../server/lib/go-text.ts";
 import type { EndpointHealth, PrintableOf, Views } from "./printable.ts";
 

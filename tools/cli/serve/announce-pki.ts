@@ -1,9 +1,9 @@
 // What a member with managed certificates tells the operator once it is ready.
 import { fstatSync } from "node:fs";
 import { resolve } from "node:path";
+import { shellQuote } from "../../../sdk/internal/shell-quote.ts";
 import { joinSettingsOf } from "../../../server/backup/join-settings.ts";
 import type { MemberConfig } from "../../../server/config.ts";
-import { shellQuote } from "../../../server/lib/shell-quote.ts";
 import { linkPkiDir } from "../credentials/local-credentials.ts";
 import { programName } from "../program-name.ts";
 import { backupFlags } from "./backup-flags.ts";

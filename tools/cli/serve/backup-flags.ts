@@ -1,6 +1,6 @@
 // The backup flags of a printed join command.
 import type { BackupSettings } from "../../../proto/gen/quoratepb/token.ts";
-import { shellQuote } from "../../../server/lib/shell-quote.ts";
+import { shellQuote } from "../../../sdk/internal/shell-quote.ts";
 import { flagsByName } from "./flags-table.ts";
 import { localSchedule } from "./resolve-backup.ts";
 

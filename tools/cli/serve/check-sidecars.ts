@@ -3,7 +3,7 @@
 import { isIP } from "node:net";
 import { isWildcard } from "../../../sdk/internal/own-address.ts";
 import { parseServicePrefix } from "../../../sdk/internal/service-prefix.ts";
-import { parseSizeBytes, splitList } from "../../../server/lib/user-input.ts";
+import { parseSizeBytes, splitList } from "../../../sdk/internal/value-syntax.ts";
 import { canonicalDomain, isDomainName, isUdpPayloadSize } from "../../discovery/dns/records.ts";
 import type { Environment } from "../client/flag-values.ts";
 import { allowUnterminatedFlag } from "../client/global-flags.ts";

@@ -1,6 +1,6 @@
 // Resolves the logging flags: outputs, level, format and rotation.
 
-import { isObject } from "../../../server/lib/json-fields.ts";
+import { isObject } from "../../../sdk/internal/json-fields.ts";
 import type { LogLevel } from "../../../server/lib/logger.ts";
 import type { LogRotation } from "../../../server/lib/system/system-log-file.ts";
 import type { LogSettings } from "./log-output.ts";

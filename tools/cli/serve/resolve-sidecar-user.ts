@@ -2,9 +2,9 @@
 
 import { createHash } from "node:crypto";
 import { parseServicePrefix } from "../../../sdk/internal/service-prefix.ts";
+import { variableText } from "../../../sdk/internal/value-syntax.ts";
 import type { Permission } from "../../../server/core/state/auth/user-role-codec.ts";
 import { byteStringFrom, endOfPrefix } from "../../../server/lib/byte-string.ts";
-import { variableText } from "../../../server/lib/user-input.ts";
 import type { SidecarUser } from "../../../server/pki/sidecar-user.ts";
 import { defaultSkyDnsPrefix } from "../../discovery/dns/records.ts";
 import type { Environment } from "../client/flag-values.ts";

@@ -9,9 +9,9 @@ import {
   type RegisterOptions,
 } from "../../../recipes/internal.ts";
 import { QuorateError } from "../../../sdk/index.ts";
+import { isObject } from "../../../sdk/internal/json-fields.ts";
 import { parseServicePrefix } from "../../../sdk/internal/service-prefix.ts";
-import { isObject } from "../../../server/lib/json-fields.ts";
-import { shellQuote } from "../../../server/lib/shell-quote.ts";
+import { shellQuote } from "../../../sdk/internal/shell-quote.ts";
 import { badArguments, CommandError } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";
 import { flag } from "../flag.ts";

@@ -7,7 +7,7 @@ import {
   type ServiceInstance,
 } from "../../../recipes/internal.ts";
 import type { CallOptions } from "../../../sdk/index.ts";
-import { shellQuotePositional } from "../../../server/lib/shell-quote.ts";
+import { shellQuotePositional } from "../../../sdk/internal/shell-quote.ts";
 import type { Command } from "../client/command.ts";
 import { badArguments, CommandError } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";

@@ -3,7 +3,7 @@
 import { HistoryDefinition } from "../../../proto/gen/quoratepb/history.ts";
 import { method } from "../../../sdk/call/methods.ts";
 import { QuorateError } from "../../../sdk/index.ts";
-import { parseDurationMs } from "../../../server/lib/user-input.ts";
+import { parseDurationMs } from "../../../sdk/internal/value-syntax.ts";
 import { badArguments, CommandError } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";
 import { callExtension } from "../client/extension-call.ts";

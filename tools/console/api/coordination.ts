@@ -2,9 +2,9 @@
 // retrying dead letters.
 import { z } from "zod";
 import { checkLeaseNamespace, Queue } from "../../../recipes/internal.ts";
+import type { Clock } from "../../../sdk/clock.ts";
 import { type Client, compare, op } from "../../../sdk/index.ts";
 import { formatLeaseId } from "../../../sdk/internal.ts";
-import type { Clock } from "../../../server/lib/clock.ts";
 import { ApiError } from "../http/api-error.ts";
 import type { Route } from "../http/routes.ts";
 import { leaseIdSchema, nonEmptyString, validate } from "../http/validate.ts";

@@ -2,10 +2,10 @@
 
 import { z } from "zod";
 import type { LeasedInstance, ServiceEndpoint } from "../../../recipes/internal.ts";
+import type { Clock } from "../../../sdk/clock.ts";
 import type { Client } from "../../../sdk/index.ts";
+import { fieldsOf } from "../../../sdk/internal/json-fields.ts";
 import { formatLeaseId, isDenied } from "../../../sdk/internal.ts";
-import type { Clock } from "../../../server/lib/clock.ts";
-import { fieldsOf } from "../../../server/lib/json-fields.ts";
 import { sleep } from "../../../server/lib/sleep.ts";
 import { ApiError } from "../http/api-error.ts";
 import type { RequestContext, Route } from "../http/routes.ts";

@@ -1,6 +1,7 @@
 // The types of the route table in api/.
+
+import type { Clock } from "../../../sdk/clock.ts";
 import type { Client } from "../../../sdk/index.ts";
-import type { Clock } from "../../../server/lib/clock.ts";
 import type { HealthMonitor } from "../health/health-monitor.ts";
 
 /** An authenticated API request. */

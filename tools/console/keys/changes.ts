@@ -1,8 +1,8 @@
 // Streams watch events to the UI. Under heavy write load, older events are dropped and the newest are kept.
 
+import type { Clock } from "../../../sdk/clock.ts";
 import { bytesCodec, type Client, type Watch, type WatchEvent } from "../../../sdk/index.ts";
 import { type ByteString, byteStringFrom } from "../../../server/lib/byte-string.ts";
-import type { Clock } from "../../../server/lib/clock.ts";
 import { sleep } from "../../../server/lib/sleep.ts";
 import { storedValue } from "../../diagnostics/index.ts";
 import type { KeyChange, WatchUpdate } from "../shared/keys.ts";

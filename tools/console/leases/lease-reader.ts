@@ -2,9 +2,9 @@
 // of the same client, and fetched with bounded concurrency.
 
 import { readLease, type VisibleLease } from "../../../recipes/internal.ts";
+import type { Clock } from "../../../sdk/clock.ts";
 import { bytesCodec, type Client } from "../../../sdk/index.ts";
 import { formatLeaseId } from "../../../sdk/internal.ts";
-import type { Clock } from "../../../server/lib/clock.ts";
 import type { LeasedKey, LeaseView } from "../shared/leases.ts";
 import { useOf } from "./key-use.ts";
 

@@ -1,5 +1,5 @@
 // Accumulates the names of changed services until a consumer takes them.
-import type { Clock } from "../../../server/lib/clock.ts";
+import type { Clock } from "../../../sdk/clock.ts";
 import { raceTimeout } from "../../../server/lib/sleep.ts";
 
 export class ChangeSet {

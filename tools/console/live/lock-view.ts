@@ -1,7 +1,7 @@
 // Caches lock scans and compares consecutive ones to derive acquisition times and previous holders.
 
+import type { Clock } from "../../../sdk/clock.ts";
 import type { Client } from "../../../sdk/index.ts";
-import type { Clock } from "../../../server/lib/clock.ts";
 import { type JobScan, scanJobs } from "./job-scan.ts";
 import { type Contender, type LockScan, type LockState, scanLocks, scanName } from "./lock-scan.ts";
 import { type QueueScan, scanQueues } from "./queue-scan.ts";

@@ -11,9 +11,9 @@ import {
   Registry,
   type ServiceInstance,
 } from "../../../recipes/internal.ts";
+import type { Clock } from "../../../sdk/clock.ts";
 import type { Client } from "../../../sdk/index.ts";
 import { isDenied } from "../../../sdk/internal.ts";
-import type { Clock } from "../../../server/lib/clock.ts";
 import { toApiError } from "../http/api-error.ts";
 import type { Departure } from "../shared/services.ts";
 import { ChangeSet } from "./change-set.ts";

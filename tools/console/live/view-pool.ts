@@ -1,7 +1,8 @@
 // A reference-counted pool of views, keyed by client so that a view is shared only by requests with the same
 // permissions. An unused view stays open for a while, so a user who returns can see what changed.
+
+import type { Clock, Timer } from "../../../sdk/clock.ts";
 import type { Client } from "../../../sdk/index.ts";
-import type { Clock, Timer } from "../../../server/lib/clock.ts";
 import { ApiError } from "../http/api-error.ts";
 
 /** A pooled view. It must stop on its own when its client is closed. */

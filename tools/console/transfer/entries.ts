@@ -2,8 +2,8 @@
 // `valueBase64`.
 
 import { describeYamlMistake, formatYaml, isSeq, lineAt, parseYaml, visit } from "../../../recipes/internal.ts";
+import { isObject, type JsonFields } from "../../../sdk/internal/json-fields.ts";
 import { byteStringFrom, bytesOf } from "../../../server/lib/byte-string.ts";
-import { isObject, type JsonFields } from "../../../server/lib/json-fields.ts";
 import { storedValue } from "../../diagnostics/index.ts";
 import type { TransferFormat } from "../shared/transfer.ts";
 import {

@@ -1,8 +1,8 @@
 // A key of an export file, and the checks that all formats share.
 
 import { describeDuplicateKey, describeJsonError } from "../../../recipes/internal.ts";
+import { isObject, type JsonFields, parseLimitedJson } from "../../../sdk/internal/json-fields.ts";
 import type { ByteString } from "../../../server/lib/byte-string.ts";
-import { isObject, type JsonFields, parseLimitedJson } from "../../../server/lib/json-fields.ts";
 import { keyName } from "../keys/key-id.ts";
 
 export interface Entry {

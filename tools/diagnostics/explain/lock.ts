@@ -1,6 +1,6 @@
 // Explains a mutex, read-write lock or semaphore.
 import { isElected, type KeyWithLease, type LockLine } from "../../../recipes/internal.ts";
-import { shellQuotePositional } from "../../../server/lib/shell-quote.ts";
+import { shellQuotePositional } from "../../../sdk/internal/shell-quote.ts";
 import { type Finding, finding } from "../finding.ts";
 import {
   type ExplainContext,

@@ -2,9 +2,9 @@
 
 import { type Guess, guessFromKey, type Known, listKeyLeases, resolveKind } from "../../../recipes/internal.ts";
 import type { KeyRange } from "../../../sdk/index.ts";
+import { shellQuotePositional } from "../../../sdk/internal/shell-quote.ts";
 import { ignoreDenial } from "../../../sdk/internal.ts";
 import { editDistance } from "../../../server/lib/edit-distance.ts";
-import { shellQuotePositional } from "../../../server/lib/shell-quote.ts";
 import { type Finding, finding } from "../finding.ts";
 import type { ExplainContext, Kind } from "./explanation.ts";
 

@@ -7,8 +7,8 @@ import {
   type LeasedInstance,
   readEndpoint,
 } from "../../../recipes/internal.ts";
+import { shellQuotePositional } from "../../../sdk/internal/shell-quote.ts";
 import { formatLeaseId } from "../../../sdk/internal.ts";
-import { shellQuotePositional } from "../../../server/lib/shell-quote.ts";
 import { checkServiceConfig } from "../config-reports.ts";
 import { type Finding, finding } from "../finding.ts";
 import { type ExplainContext, type Explanation, maxListed, type Participant, readPast } from "./explanation.ts";

@@ -4,7 +4,7 @@ import type { Socket as UdpSocket } from "node:dgram";
 import { lookup } from "node:dns/promises";
 import { once } from "node:events";
 import { type AddressInfo, createServer, type Server, type Socket } from "node:net";
-import type { Clock } from "../../../server/lib/clock.ts";
+import type { Clock } from "../../../sdk/clock.ts";
 import type { Logger } from "../../../server/lib/logger.ts";
 import type { Metrics } from "../../../server/lib/metrics/metrics.ts";
 import { bindHostOf } from "../../../server/lib/system/system-dual-stack.ts";

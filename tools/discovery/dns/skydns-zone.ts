@@ -2,9 +2,9 @@
 // `/skydns/org/example/b/a`, with values such as
 //   { "host": "10.0.0.7", "port": 8080, "priority": 10, "weight": 100, "text": "hello", "ttl": 60, "mail": false }
 import { isIP, isIPv6 } from "node:net";
+import type { Clock, Timer } from "../../../sdk/clock.ts";
 import { AuthError, bytesCodec, type Client, type Collection } from "../../../sdk/index.ts";
-import type { Clock, Timer } from "../../../server/lib/clock.ts";
-import { parseFields } from "../../../server/lib/json-fields.ts";
+import { parseFields } from "../../../sdk/internal/json-fields.ts";
 import type { Logger } from "../../../server/lib/logger.ts";
 import { canonical } from "./address-names.ts";
 import {

@@ -4,9 +4,9 @@ import { createSocket, type Socket } from "node:dgram";
 import { once } from "node:events";
 import { isIPv6 } from "node:net";
 import { networkInterfaces } from "node:os";
-import type { Clock, Timer } from "../../../server/lib/clock.ts";
+import type { Clock, Timer } from "../../../sdk/clock.ts";
+import { repeat } from "../../../sdk/internal/clock.ts";
 import type { Logger } from "../../../server/lib/logger.ts";
-import { repeat } from "../../../server/lib/sleep.ts";
 import { isWildcardHost } from "../../../server/lib/system/system-dual-stack.ts";
 
 export interface UdpSocketsOptions {

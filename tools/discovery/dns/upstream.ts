@@ -4,7 +4,7 @@ import { randomInt } from "node:crypto";
 import { createSocket } from "node:dgram";
 import { connect, isIPv6 } from "node:net";
 import { decode, encode, RECURSION_DESIRED } from "dns-packet";
-import type { Clock } from "../../../server/lib/clock.ts";
+import type { Clock } from "../../../sdk/clock.ts";
 import { raceTimeout } from "../../../server/lib/sleep.ts";
 import { isTruncated } from "./packet-writer.ts";
 import { MessageReader, prefixed } from "./tcp-messages.ts";

@@ -4,20 +4,20 @@ import { randomInt } from "node:crypto";
 import { setMaxListeners } from "node:events";
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from "node:http";
 import { type AddressInfo, isIPv6, type Socket } from "node:net";
-import type { Clock } from "../../../server/lib/clock.ts";
+import type { Clock } from "../../../sdk/clock.ts";
 import {
   type AllowedSites,
   checkedRequestOf,
   checkRequest,
   corsHeaders,
   noOtherSites,
-  sidecarHostsFlag,
 } from "../../../server/lib/foreign-requests.ts";
 import type { Logger } from "../../../server/lib/logger.ts";
 import { createRandom } from "../../../server/lib/random.ts";
 import { bindHostOf, unmapped } from "../../../server/lib/system/system-dual-stack.ts";
 import { createHttpsServer, type KeyPairSource } from "../../../server/lib/system/system-https.ts";
 import { PipeliningLimit } from "../../../server/lib/system/system-pipelining.ts";
+import { sidecarHostsFlag } from "../../sidecar-hosts.ts";
 import { type LocalHost, singleHost } from "../local-host.ts";
 import type { RegistryView } from "../registry-view.ts";
 import { BlockingQueries } from "./blocking-queries.ts";

@@ -3,10 +3,10 @@
 import { isIP } from "node:net";
 import { isDeepStrictEqual } from "node:util";
 import type { EnvoySettings } from "../../../recipes/internal.ts";
-import type { Clock, Timer } from "../../../server/lib/clock.ts";
+import type { Clock, Timer } from "../../../sdk/clock.ts";
+import { repeat } from "../../../sdk/internal/clock.ts";
 import { TenantQueue } from "../../../server/lib/collections/tenant-queue.ts";
 import type { Logger } from "../../../server/lib/logger.ts";
-import { repeat } from "../../../server/lib/sleep.ts";
 import type { RegistryView } from "../registry-view.ts";
 import { encodeFields, encodeResource, type ResourceType } from "./envoy-types.ts";
 import { HostResolver, type Lookup } from "./host-resolver.ts";

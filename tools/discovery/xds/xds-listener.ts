@@ -3,7 +3,7 @@
 import { once } from "node:events";
 import { type AddressInfo, createServer, type Socket } from "node:net";
 import { type ConnectionInjector, type Server, ServerCredentials } from "@grpc/grpc-js";
-import type { Clock, Timer } from "../../../server/lib/clock.ts";
+import type { Clock, Timer } from "../../../sdk/clock.ts";
 import { EvictionQueue } from "../../../server/lib/collections/eviction-queue.ts";
 import type { Logger } from "../../../server/lib/logger.ts";
 import { bindHostOf } from "../../../server/lib/system/system-dual-stack.ts";

@@ -1,8 +1,8 @@
 // The gRPC server for xDS clients.
 import { Server, type ServerDuplexStream } from "@grpc/grpc-js";
 import { ServerError, Status } from "nice-grpc";
+import type { Clock, Timer } from "../../../sdk/clock.ts";
 import { raceAbort } from "../../../sdk/internal/abort.ts";
-import type { Clock, Timer } from "../../../server/lib/clock.ts";
 import type { LogFields, Logger } from "../../../server/lib/logger.ts";
 import type { Metrics } from "../../../server/lib/metrics/metrics.ts";
 import { maxDescriptors } from "../../../server/lib/system/system-descriptors.ts";

@@ -10,7 +10,7 @@ import {
   LeaseTimeToLiveRequest,
   LeaseTimeToLiveResponse,
 } from "../../../proto/gen/etcdserverpb/rpc.ts";
-import type { Clock } from "../../../server/lib/clock.ts";
+import type { Clock } from "../../../sdk/clock.ts";
 import { raceTimeout } from "../../../server/lib/sleep.ts";
 import type { RpcPath } from "../../../server/services/auth/rpc-path.ts";
 import { isRateLimited } from "../../../server/services/grpc/errors.ts";

@@ -3,8 +3,8 @@
 // follows the list reaches only proxies that serve the same keys.
 import { hostname } from "node:os";
 import { ClusterDefinition, Member, MemberListResponse } from "../../../proto/gen/etcdserverpb/rpc.ts";
+import type { Clock } from "../../../sdk/clock.ts";
 import type { Client } from "../../../sdk/index.ts";
-import type { Clock } from "../../../server/lib/clock.ts";
 import type { Logger } from "../../../server/lib/logger.ts";
 import { sleep } from "../../../server/lib/sleep.ts";
 

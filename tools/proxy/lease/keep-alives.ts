@@ -6,8 +6,8 @@
 // stream, which must not lead to the same upstream stream.
 
 import { ServerError } from "nice-grpc-common";
+import type { Clock } from "../../../sdk/clock.ts";
 import type { CallFailure, Metadata, StreamCall } from "../../../sdk/internal.ts";
-import type { Clock } from "../../../server/lib/clock.ts";
 import { readInt64Field, WireReader } from "../../../server/lib/wire/wire-reader.ts";
 import { RequestStream } from "../../../server/services/grpc/request-stream.ts";
 import { ResponseStream } from "../../../server/services/grpc/response-stream.ts";

@@ -2,8 +2,8 @@
 
 import { once } from "node:events";
 import { connect, createServer, type Server, type Socket } from "node:net";
+import type { Clock } from "../../../sdk/clock.ts";
 import { withLookupHints } from "../../../sdk/internal/own-address.ts";
-import type { Clock } from "../../../server/lib/clock.ts";
 import type { Logger } from "../../../server/lib/logger.ts";
 import { raceTimeout } from "../../../server/lib/sleep.ts";
 import { bindHostOf } from "../../../server/lib/system/system-dual-stack.ts";

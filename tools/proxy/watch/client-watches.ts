@@ -10,7 +10,7 @@ import {
   type WatchRequest,
   WatchResponse,
 } from "../../../proto/gen/etcdserverpb/rpc.ts";
-import type { Clock, Timer } from "../../../server/lib/clock.ts";
+import type { Clock, Timer } from "../../../sdk/clock.ts";
 import type { MemoryBudget } from "../../../server/lib/memory-budget.ts";
 import { clampToSafeInteger } from "../../../server/lib/wire/wire-reader.ts";
 import { RequestStream } from "../../../server/services/grpc/request-stream.ts";

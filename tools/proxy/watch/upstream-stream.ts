@@ -2,9 +2,9 @@
 // resumes each watch from its position.
 
 import { type WatchCreateRequest, WatchRequest } from "../../../proto/gen/etcdserverpb/rpc.ts";
+import type { Clock, Timer } from "../../../sdk/clock.ts";
 import { backoffMs } from "../../../sdk/internal/backoff.ts";
 import type { CallFailure, Metadata, StreamCall } from "../../../sdk/internal.ts";
-import type { Clock, Timer } from "../../../server/lib/clock.ts";
 import type { Logger } from "../../../server/lib/logger.ts";
 import type { Upstream } from "../grpc/upstream.ts";
 import { readResponse, type UpstreamResponse } from "./watch-message.ts";

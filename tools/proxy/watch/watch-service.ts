@@ -1,8 +1,8 @@
 // The proxy's Watch service. Watches are coalesced only among clients with the same credentials.
 
 import type { WatchRequest } from "../../../proto/gen/etcdserverpb/rpc.ts";
+import type { Clock } from "../../../sdk/clock.ts";
 import type { Metadata } from "../../../sdk/internal.ts";
-import type { Clock } from "../../../server/lib/clock.ts";
 import type { Logger } from "../../../server/lib/logger.ts";
 import { MemoryBudget } from "../../../server/lib/memory-budget.ts";
 import type { Metrics } from "../../../server/lib/metrics/metrics.ts";

@@ -1,6 +1,6 @@
 // Auto-compaction of the key history by age or by revision count, on etcd's schedule. Only the leader compacts, but
 // every member samples revisions and saves the samples, so that a new leader or a restarted member can continue.
-import type { Clock, Timer } from "../../../lib/clock.ts";
+import type { Clock, Timer } from "../../../../sdk/clock.ts";
 import type { Logger } from "../../../lib/logger.ts";
 import type { Metrics } from "../../../lib/metrics/metrics.ts";
 

@@ -1,6 +1,6 @@
 // Defragments this member's store when much of its file has stayed unused, one member at a time and never on a leader
 // that has followers. See "Automatic defragmentation" in DESIGN.md.
-import type { Clock } from "../../../lib/clock.ts";
+import type { Clock } from "../../../../sdk/clock.ts";
 import type { Logger } from "../../../lib/logger.ts";
 import type { Random } from "../../../lib/random.ts";
 import { sleep } from "../../../lib/sleep.ts";

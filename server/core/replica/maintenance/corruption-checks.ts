@@ -6,7 +6,7 @@
 //
 // A member that a majority of the same build outvotes stops. Any other mismatch raises the CORRUPT alarm, which blocks
 // writes until it is disarmed (corrupt-alarm.ts). Members that do not respond are logged as not checked.
-import type { Clock } from "../../../lib/clock.ts";
+import type { Clock } from "../../../../sdk/clock.ts";
 import type { LogFields, Logger } from "../../../lib/logger.ts";
 import { sleep } from "../../../lib/sleep.ts";
 import { StateError } from "../../state/errors.ts";

@@ -1,6 +1,7 @@
 // Decides what a running member does when it learns that its data is corrupt.
+
+import type { Clock } from "../../../../sdk/clock.ts";
 import { CorruptFileError } from "../../../lib/checked-json.ts";
-import type { Clock } from "../../../lib/clock.ts";
 import type { Logger } from "../../../lib/logger.ts";
 import { sleep } from "../../../lib/sleep.ts";
 import type { Alarm } from "../../state/command.ts";

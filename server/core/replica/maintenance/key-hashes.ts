@@ -4,8 +4,8 @@
 // Each compaction is also hashed before its rows are removed, and the last ten of these hashes are kept. They let
 // members be compared at a revision that each of them reached at a different time and that is no longer readable.
 
-import { raceAbort } from "../../../lib/abort.ts";
-import type { Clock, Timer } from "../../../lib/clock.ts";
+import type { Clock, Timer } from "../../../../sdk/clock.ts";
+import { raceAbort } from "../../../../sdk/internal/abort.ts";
 import type { Histogram, Metrics } from "../../../lib/metrics/metrics.ts";
 import { CorruptRecordError, StateError, StateReplacedError } from "../../state/errors.ts";
 import { type HashPoint, hashKeys } from "../../state/mvcc/key-hash.ts";

@@ -1,5 +1,5 @@
 // Background maintenance of the store: compaction, alarms, hashing, corruption checks, scrubbing and defragmentation.
-import type { Clock } from "../../../lib/clock.ts";
+import type { Clock } from "../../../../sdk/clock.ts";
 import type { Disk } from "../../../lib/disk.ts";
 import type { Logger } from "../../../lib/logger.ts";
 import type { Metrics } from "../../../lib/metrics/metrics.ts";

@@ -1,5 +1,5 @@
 // Removes compacted rows from the store in small batches, to keep request latency low.
-import type { Clock, Timer } from "../../../lib/clock.ts";
+import type { Clock, Timer } from "../../../../sdk/clock.ts";
 import type { Logger } from "../../../lib/logger.ts";
 import { raceTimeout } from "../../../lib/sleep.ts";
 import type { MvccStore } from "../../state/mvcc/mvcc-store.ts";

@@ -1,9 +1,9 @@
 // The leader's automatic membership changes: promotes members that joined with `--join`, removes dead members if that
 // is enabled, and deletes obsolete records. Each decision depends only on replicated state and on what this leader has
 // observed in its own term, so it is safe to crash at any step.
-import type { Clock, Timer } from "../../../lib/clock.ts";
+import type { Clock, Timer } from "../../../../sdk/clock.ts";
+import { repeat } from "../../../../sdk/internal/clock.ts";
 import type { Logger } from "../../../lib/logger.ts";
-import { repeat } from "../../../lib/sleep.ts";
 import { systemUser } from "../../state/auth/auth-command.ts";
 import type { Member } from "../../state/cluster/member-codec.ts";
 import type { MembershipCommand } from "../../state/command.ts";

@@ -1,7 +1,7 @@
 // Proposes membership changes, and applies committed ones to the member list, Raft and the transport.
 
+import type { Clock } from "../../../../sdk/clock.ts";
 import { assert } from "../../../lib/assert.ts";
-import type { Clock } from "../../../lib/clock.ts";
 import type { Logger } from "../../../lib/logger.ts";
 import { sleep } from "../../../lib/sleep.ts";
 import { decodeConfChange, encodeConfChange } from "../../raft/conf-change-codec.ts";

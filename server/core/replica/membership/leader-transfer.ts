@@ -1,6 +1,6 @@
 // Leadership transfers, on request or before a shutdown.
 
-import type { Clock } from "../../../lib/clock.ts";
+import type { Clock } from "../../../../sdk/clock.ts";
 import type { Logger } from "../../../lib/logger.ts";
 import { sleep } from "../../../lib/sleep.ts";
 import type { RawNode } from "../../raft/raw-node.ts";

@@ -1,6 +1,6 @@
 // Decides on the leader whether a corrupt member may set its data aside and rejoin. The grant is a cluster setting, so
 // a new leader honors it and its limits.
-import type { Clock } from "../../../lib/clock.ts";
+import type { Clock } from "../../../../sdk/clock.ts";
 import type { Logger } from "../../../lib/logger.ts";
 import { sleep } from "../../../lib/sleep.ts";
 import type { Member } from "../../state/cluster/member-codec.ts";

@@ -2,8 +2,8 @@
 import { getEventListeners } from "node:events";
 import { defaultSession, type Session } from "../../../../recipes/index.ts";
 import { sessionsOf } from "../../../../recipes/session/session-source.ts";
+import type { Clock } from "../../../../sdk/clock.ts";
 import { Client } from "../../../../sdk/index.ts";
-import type { Clock } from "../../../../sdk/internal/clock.ts";
 import type { Dial } from "../../../../sdk/internal/transport.ts";
 import { startProcess } from "../recipes/app.ts";
 import type { Route } from "../recipes/client-network.ts";

@@ -2,9 +2,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setImmediate as nextTurn } from "node:timers/promises";
+import type { Clock } from "../../../../sdk/clock.ts";
 import { KeyHashes } from "../../../../server/core/replica/maintenance/key-hashes.ts";
 import { isAbortError } from "../../../../server/lib/abort.ts";
-import type { Clock } from "../../../../server/lib/clock.ts";
 import { noMetrics } from "../../../../server/lib/metrics/metrics.ts";
 import { ManualClock } from "../../transport/support/memory-link.ts";
 import { inTurn, World, type WorldMember } from "./world.ts";

@@ -1,8 +1,8 @@
 // The timing of Raft ticks when timers fire late.
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import type { Clock } from "../../../../sdk/clock.ts";
 import { ReadyLoop, type ReadyLoopOptions } from "../../../../server/core/replica/ready-loop.ts";
-import type { Clock } from "../../../../server/lib/clock.ts";
 import { ManualClock } from "../../transport/support/memory-link.ts";
 
 const tickMs = 10;

@@ -1,5 +1,6 @@
 // A cluster of real replicas with in-memory disks, a shared fake clock and a partitionable in-memory network.
 import { PutRequest } from "../../../../proto/gen/etcdserverpb/rpc.ts";
+import type { Clock, Timer } from "../../../../sdk/clock.ts";
 import type { Message, SnapshotMessage } from "../../../../server/core/raft/message.ts";
 import { ReplicaError } from "../../../../server/core/replica/errors.ts";
 import { maintenanceIntervals } from "../../../../server/core/replica/maintenance/maintenance-intervals.ts";
@@ -10,7 +11,6 @@ import type { ApplyOutcome } from "../../../../server/core/state/outcome.ts";
 import { decodePut } from "../../../../server/core/state/request-codec.ts";
 import type { StorageErrorCode } from "../../../../server/core/storage/backend.ts";
 import { createMemoryImage, MemoryStore } from "../../../../server/core/storage/memory-store.ts";
-import type { Clock, Timer } from "../../../../server/lib/clock.ts";
 import { silentLogger } from "../../../../server/lib/logger.ts";
 import { noMetrics } from "../../../../server/lib/metrics/metrics.ts";
 import { createRandom } from "../../../../server/lib/random.ts";

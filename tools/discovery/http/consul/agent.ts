@@ -11,10 +11,10 @@ import {
   waitForCluster,
   warningWeightAnnotation,
 } from "../../../../recipes/internal.ts";
+import type { Clock } from "../../../../sdk/clock.ts";
 import { type Client, InvalidArgumentError, op, QuorateError } from "../../../../sdk/index.ts";
 import { dialsOwnMachine } from "../../../../sdk/internal/loopback.ts";
 import { isDenied } from "../../../../sdk/internal.ts";
-import type { Clock } from "../../../../server/lib/clock.ts";
 import type { Logger } from "../../../../server/lib/logger.ts";
 import { annotationsOf, type Instance, instanceIdOf } from "../../instance.ts";
 import type { LocalHost } from "../../local-host.ts";

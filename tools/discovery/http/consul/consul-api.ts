@@ -1,8 +1,8 @@
 // Consul's API under /v1/: the catalog and health endpoints, and the routes of the optional features.
 
 import { hostname } from "node:os";
+import type { Clock } from "../../../../sdk/clock.ts";
 import { dialsOwnMachine } from "../../../../sdk/internal/loopback.ts";
-import type { Clock } from "../../../../server/lib/clock.ts";
 import type { Logger } from "../../../../server/lib/logger.ts";
 import type { Random } from "../../../../server/lib/random.ts";
 import { createSampledLogger } from "../../../../server/lib/sampled-logger.ts";

@@ -4,6 +4,8 @@
 //   0        The revision of a key: a ModifyIndex, or the index of a query for one key.
 //   1 to 31  The revision of the newest key of a prefix, with a checksum of the number of keys.
 //   32 to 63 The store's revision, as after a delete, with a checksum of the number of keys and their newest revision.
+
+import type { Clock } from "../../../../sdk/clock.ts";
 import {
   bytesCodec,
   type Client,
@@ -12,7 +14,6 @@ import {
   type KeyOrRange,
   QuorateError,
 } from "../../../../sdk/index.ts";
-import type { Clock } from "../../../../server/lib/clock.ts";
 import { raceTimeout } from "../../../../server/lib/sleep.ts";
 import type { HttpRequest } from "../request.ts";
 import { parseMaxStaleMs } from "./blocking.ts";

@@ -1,8 +1,8 @@
 // Consul's KV reads. Each request reads and watches the cluster as its caller, so nothing is cached across users.
 
+import type { Clock } from "../../../../sdk/clock.ts";
 import { bytesCodec, QuorateError } from "../../../../sdk/index.ts";
 import { isDenied } from "../../../../sdk/internal.ts";
-import type { Clock } from "../../../../server/lib/clock.ts";
 import type { Logger } from "../../../../server/lib/logger.ts";
 import type { Random } from "../../../../server/lib/random.ts";
 import type { BlockingQueries } from "../blocking-queries.ts";

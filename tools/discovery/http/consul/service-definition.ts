@@ -2,8 +2,8 @@
 // an unknown field is an error. A field is ignored only if it has no influence on which instances get traffic.
 import { isIP } from "node:net";
 import { type CheckStatus, maxProbeTimeoutMs, type PersistentCheck } from "../../../../recipes/internal.ts";
+import { isObject } from "../../../../sdk/internal/json-fields.ts";
 import { isWildcard } from "../../../../sdk/internal/own-address.ts";
-import { isObject } from "../../../../server/lib/json-fields.ts";
 import type { TaggedAddresses } from "../../instance.ts";
 import { HttpError } from "../response.ts";
 import { parseConsulDurationMs } from "./blocking.ts";

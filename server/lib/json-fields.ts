@@ -1,1 +1,0 @@
-export { fieldsOf, isObject, type JsonFields, parseFields, parseLimitedJson } from "../../sdk/internal/json-fields.ts";

@@ -1,2 +1,0 @@
-// The server quotes its suggested commands as the recipes do.
-export { shellQuote, shellQuotePositional } from "../../sdk/internal/shell-quote.ts";
