@@ -3,6 +3,7 @@
 import { X509Certificate } from "node:crypto";
 import { readFileSync, statSync } from "node:fs";
 import { dirname, join, resolve } from "node:path";
+import { decodeFile } from "../lib/text/decode.ts";
 import { listEndpoints, parseAddress } from "./connection/address.ts";
 import { rememberContext } from "./connection/tls-source.ts";
 import { InvalidArgumentError } from "./errors.ts";
@@ -10,7 +11,6 @@ import { sharedState } from "./internal/copies.ts";
 import { checkNamespace } from "./internal/namespace.ts";
 import { checkOptions } from "./internal/options.ts";
 import { parseServicePrefix } from "./internal/service-prefix.ts";
-import { decodeFile } from "./internal/text.ts";
 import type { ClientOptions } from "./options.ts";
 
 export type Environment = { readonly [name: string]: string | undefined };

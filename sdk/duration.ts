@@ -1,7 +1,7 @@
 // Duration parsing. A bare number always means milliseconds.
 
+import { parseDurationMs } from "../lib/text/value-syntax.ts";
 import { InvalidArgumentError } from "./errors.ts";
-import { parseDurationMs } from "./internal/value-syntax.ts";
 
 /** A duration: a number of milliseconds, or a string with a unit such as `"250ms"`, `"1.5s"`, `"1m30s"` or `"7d"`. */
 export type Duration = number | DurationString;

@@ -1,10 +1,10 @@
 // Reads connection settings from the environment variables of the command line client.
 
+import { variableText } from "../lib/text/value-syntax.ts";
 import { listEndpoints } from "./connection/address.ts";
 import { type Context, clusterSettings, endpointsIn, readContext, withContextPath } from "./context.ts";
 import { InvalidArgumentError } from "./errors.ts";
 import { checkNamespace } from "./internal/namespace.ts";
-import { variableText } from "./internal/value-syntax.ts";
 import type { ClientOptions, TlsOptions } from "./options.ts";
 
 /** Returns the value of `QUORATECTL_<name>` or `ETCDCTL_<name>`; `undefined` if both are unset or empty. */

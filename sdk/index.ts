@@ -3,11 +3,11 @@
 // The declarations use Node's types, which TypeScript 6 and later load only on request.
 /// <reference types="node" preserve="true" />
 
+export type { Clock } from "../lib/time/clock.ts";
 export type { Auth, RolePermission, Roles, Users } from "./admin/auth.ts";
 export type { Cluster, Member, MemberList } from "./admin/cluster.ts";
 export type { Alarm, Maintenance, MemberStatus } from "./admin/maintenance.ts";
 export { Client, type ClientState, type CloseOptions, connect } from "./client.ts";
-export type { Clock } from "./clock.ts";
 export type { ClientDiagnostics } from "./diagnostics.ts";
 export type { Duration, DurationString } from "./duration.ts";
 export { clientOptionsFromEnv } from "./environment.ts";

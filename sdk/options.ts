@@ -1,9 +1,9 @@
 // The options of the client and of its calls.
 
 import type { ClientMiddleware } from "nice-grpc-common";
-import type { Clock } from "./clock.ts";
+import type { Random } from "../lib/random.ts";
+import type { Clock } from "../lib/time/clock.ts";
 import type { Duration, DurationString } from "./duration.ts";
-import type { Random } from "./internal/random.ts";
 import type { Dial } from "./internal/transport.ts";
 import type { Logger } from "./logger.ts";
 

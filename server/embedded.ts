@@ -1,8 +1,9 @@
 // Starts a member for a program that embeds it. Such a program logs through the same interface as with the SDK.
+
+import { toServerLogger } from "../lib/log/logger.ts";
 import type { Logger } from "../sdk/index.ts";
 import { adaptLogger } from "../sdk/internal/warn.ts";
 import type { MemberConfig } from "./config.ts";
-import { toServerLogger } from "./lib/logger.ts";
 import { type RunningMember, startMember as start } from "./server.ts";
 
 /**

@@ -2,8 +2,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import * as lmdb from "lmdb";
+import { byteStringFrom, writeByteString } from "../lib/bytes/byte-string.ts";
 import { closeLmdbEnvironment, openLmdbEnvironment } from "../server/core/storage/lmdb-environment.ts";
-import { byteStringFrom, writeByteString } from "../server/lib/byte-string.ts";
 import { mustRun } from "./support/process.ts";
 import { tempDir } from "./support/temp-dir.ts";
 

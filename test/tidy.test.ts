@@ -14,7 +14,7 @@ import { requires } from "./support/requirements.ts";
 /** Small utilities, which the server and the tools share with the SDK. */
 const lib = ["server/lib/", "sdk/internal/"];
 const core = [...lib, "server/core/"];
-const client = [...lib, "sdk/index.ts", "sdk/internal.ts"];
+const client = [...lib, "sdk/index.ts", "sdk/for-recipes.ts"];
 const startup = [...core, "server/config.ts", "server/backup/", "server/peers/", "server/pki/", "server/transport/"];
 const member = [
   ...startup,
@@ -31,7 +31,7 @@ const member = [
 const layers: { readonly [path: string]: readonly string[] } = {
   "proto/gen/": [],
   "sdk/": ["proto/gen/"],
-  "recipes/": ["sdk/index.ts", "sdk/internal.ts", "sdk/internal/"],
+  "recipes/": ["sdk/index.ts", "sdk/for-recipes.ts", "sdk/internal/"],
   // Examples import the package by name, as users do.
   "recipes/examples/": [],
   "server/lib/": lib,
@@ -59,12 +59,12 @@ const layers: { readonly [path: string]: readonly string[] } = {
   "server/member/": [...member, "server/lifecycle/"],
   "server/": [...client, "server/"],
   "tools/proxy/": [...client, "server/transport/", "server/services/", "proto/gen/"],
-  "tools/discovery/": [...client, "recipes/internal.ts"],
-  "tools/diagnostics/": [...lib, "sdk/", "recipes/internal.ts", "tools/discovery/", "proto/gen/"],
+  "tools/discovery/": [...client, "recipes/for-tools.ts"],
+  "tools/diagnostics/": [...lib, "sdk/", "recipes/for-tools.ts", "tools/discovery/", "proto/gen/"],
   "tools/console/shared/": ["tools/diagnostics/history-types.ts"],
-  "tools/console/app/": ["tools/console/shared/", "sdk/internal/shell-quote.ts", "sdk/internal/backoff.ts"],
-  "tools/console/": [...client, "recipes/internal.ts", "tools/diagnostics/", "tools/console/shared/", "proto/gen/"],
-  "tools/cli/": ["sdk/", "recipes/internal.ts", "server/", "tools/", "proto/gen/"],
+  "tools/console/app/": ["tools/console/shared/", "lib/text/shell-quote.ts", "lib/time/backoff.ts"],
+  "tools/console/": [...client, "recipes/for-tools.ts", "tools/diagnostics/", "tools/console/shared/", "proto/gen/"],
+  "tools/cli/": ["sdk/", "recipes/for-tools.ts", "server/", "tools/", "proto/gen/"],
   "test/": [""],
 };
 
@@ -74,7 +74,7 @@ const packageHomes: { readonly [name: string]: readonly string[] } = {
   "@aws-sdk/lib-storage": ["server/backup/s3-store.ts"],
   "@bufbuild/protobuf": ["proto/gen/", "server/services/gateway/", "tools/discovery/xds/"],
   "@cfworker/json-schema": ["recipes/config/"],
-  "@exodus/bytes": ["sdk/internal/text.ts", "tools/cli/"],
+  "@exodus/bytes": ["lib/text/decode.ts", "tools/cli/"],
   "@grpc/grpc-js": ["sdk/", "recipes/registry/", "tools/discovery/xds/"],
   "@hono/node-server": ["tools/console/"],
   "@inquirer/password": ["tools/cli/"],
@@ -280,7 +280,7 @@ test("pure modules use no clocks, promises or randomness", () => {
 
 test("the server uses timers that support delays above 2^31 ms", () => {
   // The console's pages use the browser's timers, with short delays.
-  const others = ["server/lib/system/system-clock.ts", "tools/console/app/"];
+  const others = ["lib/time/system-clock.ts", "tools/console/app/"];
   const files = sources.filter(
     (name) => /^(server|tools)\//.test(name) && !others.some((other) => name.startsWith(other)),
   );
@@ -301,14 +301,10 @@ test("the SDK and the recipes use no timers, time or randomness of Node.js direc
   const timers = /(?<!\.)\bset(Timeout|Interval|Immediate)\b(?!\(\w+: |" \| )|node:timers|AbortSignal\.timeout/;
   const time = /Date\.now|new Date\(\)|performance\.now|hrtime/;
   const random = /Math\.random|\brandom(UUID|Bytes|Int|Fill)|getRandomValues/;
-  assert.deepEqual(clientFilesWith(timers), ["sdk/internal/clock.ts"]);
-  assert.deepEqual(clientFilesWith(time), ["sdk/internal/clock.ts"]);
+  assert.deepEqual(clientFilesWith(timers), ["lib/time/timers.ts"]);
+  assert.deepEqual(clientFilesWith(time), ["lib/time/timers.ts"]);
   // Encryption keys must be unpredictable even in a test. The backoff formula has a default for the server and the CLI.
-  const randomFiles = [
-    "sdk/internal/backoff.ts",
-    "sdk/internal/random.ts",
-    "recipes/config/releases/release-secrets.ts",
-  ];
+  const randomFiles = ["lib/time/backoff.ts", "lib/random.ts", "recipes/config/releases/release-secrets.ts"];
   assert.deepEqual(clientFilesWith(random), randomFiles);
 });
 
@@ -357,9 +353,9 @@ const statePerCopy: { readonly [variable: string]: string } = {
   "sdk/call/unary-invoker.ts lastMetadata": "a cache",
   "sdk/internal/encode-message.ts spareWriter": "a cache",
   "sdk/connection/http2-session.ts hasWarned": "limits a warning",
-  "sdk/internal/abort.ts abortCallbacks": "merges the listeners that this copy adds",
-  "sdk/internal/time-slice.ts slice": "limits the work of this copy",
-  "sdk/internal/random.ts pool": "a cache",
+  "lib/async/abort.ts abortCallbacks": "merges the listeners that this copy adds",
+  "lib/time/time-slice.ts slice": "limits the work of this copy",
+  "lib/random.ts pool": "a cache",
   "recipes/config/releases/release-schema.ts exported": "a cache",
   "recipes/config/releases/schema-threads.ts busy": "limits the threads that this copy starts",
   "recipes/config/releases/schema-threads.ts idle": "a thread that this copy started",

@@ -1,9 +1,9 @@
 // A barrier is a single key that blocks waiters until it is deleted. The layout matches etcd's Go recipes.
 
+import { randomUuid } from "../../lib/random.ts";
+import { timeoutSignal } from "../../lib/time/timers.ts";
 import { type CallOptions, type Client, compare, op } from "../../sdk/index.ts";
-import { timeoutSignal } from "../../sdk/internal/clock.ts";
 import { checkOptions } from "../../sdk/internal/options.ts";
-import { randomUuid } from "../../sdk/internal/random.ts";
 import { waitTimeoutError } from "../errors.ts";
 import { checkClient } from "../internal/check-client.ts";
 import { commitSettled } from "../internal/settled-commit.ts";

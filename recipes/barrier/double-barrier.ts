@@ -2,6 +2,7 @@
 //   <name>/waiters/<lease>-<random>   one leased key per participant that has entered and not left
 //   <name>/ready                      written when the round is full; only a write newer than a waiter's key admits it
 
+import type { CancelSignal } from "../../lib/async/abort.ts";
 import {
   bytesCodec,
   type CallOptions,
@@ -13,7 +14,6 @@ import {
   op,
   QuorateError,
 } from "../../sdk/index.ts";
-import type { CancelSignal } from "../../sdk/internal/abort.ts";
 import { checkOptions } from "../../sdk/internal/options.ts";
 import { warn } from "../../sdk/internal/warn.ts";
 import { reasonOf } from "../errors.ts";

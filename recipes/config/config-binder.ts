@@ -1,6 +1,6 @@
 // Chooses the name of each variable and the reading of each text, so that a configuration satisfies its schema.
-import type { Clock } from "../../sdk/clock.ts";
-import { yieldIfBusy } from "../../sdk/internal/time-slice.ts";
+import type { Clock } from "../../lib/time/clock.ts";
+import { yieldIfBusy } from "../../lib/time/time-slice.ts";
 import { type ConfigSourceState, type SourceProblem, treeOf } from "./config-sources.ts";
 import { type ConfigTree, isReserved, isTree, mergeTrees, type Path, pathId, valueAt } from "./config-tree.ts";
 import {

@@ -1,5 +1,5 @@
+import { safeEmit } from "../../lib/async/safe-emit.ts";
 import { ContextEmitter } from "../../sdk/internal/async-context.ts";
-import { safeEmit } from "../../sdk/internal/safe-emit.ts";
 
 /**
  * A live view of part of a configuration, returned by {@link Config.select}. `current` is always up to date, so the

@@ -1,5 +1,5 @@
 // Lossless parsing of configuration values: a string is converted only if no information is lost.
-import { isTooDeep } from "../../sdk/internal/json-fields.ts";
+import { isTooDeep } from "../../lib/text/json-fields.ts";
 import { reasonOf } from "../errors.ts";
 import { ConfigError } from "./config-error.ts";
 import {

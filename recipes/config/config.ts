@@ -2,7 +2,14 @@
 // may skip states, but never splits a transaction or a reload. `current` is always a complete state that has passed.
 
 import { inspect } from "node:util";
-import { type Timer } from "../../sdk/clock.ts";
+import { raceAbort } from "../../lib/async/abort.ts";
+import { bindContext } from "../../lib/async/bind-context.ts";
+import { safeEmit } from "../../lib/async/safe-emit.ts";
+import { type Backoff, backoffMs } from "../../lib/time/backoff.ts";
+import { type Timer } from "../../lib/time/clock.ts";
+import { yieldIfBusy } from "../../lib/time/time-slice.ts";
+import { keepAliveDuring } from "../../lib/time/timers.ts";
+import { isPromiseLike } from "../../sdk/for-recipes.ts";
 import {
   type CallOptions,
   ClosedError,
@@ -12,15 +19,8 @@ import {
   type StandardSchema,
   TimeoutError,
 } from "../../sdk/index.ts";
-import { raceAbort } from "../../sdk/internal/abort.ts";
 import { ContextEmitter } from "../../sdk/internal/async-context.ts";
-import { type Backoff, backoffMs } from "../../sdk/internal/backoff.ts";
-import { bindContext } from "../../sdk/internal/bind-context.ts";
-import { keepAliveDuring } from "../../sdk/internal/clock.ts";
-import { safeEmit } from "../../sdk/internal/safe-emit.ts";
-import { yieldIfBusy } from "../../sdk/internal/time-slice.ts";
 import { adaptLogger, throttle, type Warn, warn } from "../../sdk/internal/warn.ts";
-import { isPromiseLike } from "../../sdk/internal.ts";
 import { type ConfigDiagnostics, configChannel } from "../diagnostics.ts";
 import { reasonOf } from "../errors.ts";
 import { callSafely } from "../internal/callbacks.ts";

@@ -1,9 +1,9 @@
 // On-disk cache of the last valid configuration, used at startup when the cluster is unavailable or its values are
 // invalid. Only values from the cluster are saved; the other sources are always available.
 
-import { readFileIfExists, replaceFile } from "../../sdk/internal/atomic-file.ts";
-import { systemClock } from "../../sdk/internal/clock.ts";
-import { checkJsonDepth } from "../../sdk/internal/json-fields.ts";
+import { readFileIfExists, replaceFile } from "../../lib/files/atomic-file.ts";
+import { checkJsonDepth } from "../../lib/text/json-fields.ts";
+import { systemClock } from "../../lib/time/timers.ts";
 import type { ConfigSourceState, LiveConfigSource } from "./config-sources.ts";
 import { type ConfigTree, isTree } from "./config-tree.ts";
 import { parseValue, type SourceTexts } from "./config-value.ts";

@@ -1,7 +1,7 @@
 // The entry point of the configuration recipe.
 
+import type { Backoff } from "../../lib/time/backoff.ts";
 import { InvalidArgumentError, type SchemaOutput, type StandardSchema } from "../../sdk/index.ts";
-import type { Backoff } from "../../sdk/internal/backoff.ts";
 import { checkOptions } from "../../sdk/internal/options.ts";
 import { checkSameVersion } from "../../sdk/internal/same-version.ts";
 import { checkPaths } from "./check-paths.ts";

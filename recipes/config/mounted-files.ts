@@ -3,7 +3,7 @@ import { createReadStream } from "node:fs";
 import { readdir, readlink, realpath, stat } from "node:fs/promises";
 import { join, resolve } from "node:path";
 import { buffer } from "node:stream/consumers";
-import { decodeFile } from "../../sdk/internal/text.ts";
+import { decodeFile } from "../../lib/text/decode.ts";
 import { reasonOf } from "../errors.ts";
 
 /** The largest value that a cluster can be set to accept. */

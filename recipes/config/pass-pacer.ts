@@ -1,7 +1,7 @@
 // A pass costs work in proportion to all keys, so an import that writes one key at a time would keep every reader busy.
 // Pauses in proportion to the measured work limit the passes to a share of the time, and the import stays linear.
 
-import type { Clock } from "../../sdk/clock.ts";
+import type { Clock } from "../../lib/time/clock.ts";
 
 /** Each millisecond of work uses up this many milliseconds of time. */
 const costFactor = 5;

@@ -1,7 +1,7 @@
 // Leader election. The key layout matches `etcdctl elect` and etcd's Go and Java clients, so they can take part.
 
+import { raceAbort } from "../../lib/async/abort.ts";
 import { type CallOptions, type Client, compare, op } from "../../sdk/index.ts";
-import { raceAbort } from "../../sdk/internal/abort.ts";
 import { checkCallOptions, checkOptions, checkType } from "../../sdk/internal/options.ts";
 import { isUnconfirmed, withUnknownOutcome } from "../errors.ts";
 import { retry, type WaitDeadline, waitForCluster } from "../internal/waiting.ts";

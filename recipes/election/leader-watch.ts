@@ -1,9 +1,9 @@
 // Watches an election. It tracks the candidates and determines the leader after each revision, so that every change is
 // reported once and in order unless it was compacted.
 
+import { yieldIfBusy } from "../../lib/time/time-slice.ts";
+import { RangeMirror } from "../../sdk/for-recipes.ts";
 import type { Client, Watch } from "../../sdk/index.ts";
-import { yieldIfBusy } from "../../sdk/internal/time-slice.ts";
-import { RangeMirror } from "../../sdk/internal.ts";
 import { lenientText, queuePrefix, toContender } from "../ownership/contenders.ts";
 import { kindOf } from "../ownership/lock-kinds.ts";
 

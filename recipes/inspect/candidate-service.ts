@@ -1,9 +1,9 @@
 // Finds the service of an election's candidate, whose value belongs to the application. A registration on its lease
 // belongs to the same session, but may be on behalf of another service, so holders that can store a name never use this.
 
+import { mapConcurrently } from "../../lib/async/map-concurrently.ts";
+import { ignoreDenial } from "../../sdk/for-recipes.ts";
 import type { Client } from "../../sdk/index.ts";
-import { mapConcurrently } from "../../sdk/internal/map-concurrently.ts";
-import { ignoreDenial } from "../../sdk/internal.ts";
 import { serviceOf } from "../registry/records/endpoint-record.ts";
 import { identify } from "./identify.ts";
 import { readLease } from "./key-leases.ts";

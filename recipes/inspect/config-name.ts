@@ -1,7 +1,7 @@
 // Checks whether the keys of a new configuration would lie among other data.
 
+import { ignoreDenial } from "../../sdk/for-recipes.ts";
 import type { CallOptions, Client } from "../../sdk/index.ts";
-import { ignoreDenial } from "../../sdk/internal.ts";
 import { ReleaseKeys } from "../config/releases/release-layout.ts";
 
 const maxScannedKeys = 5_000;

@@ -1,7 +1,7 @@
 // Reads the reports of instances that do not follow their configuration.
 
+import { mapConcurrently } from "../../lib/async/map-concurrently.ts";
 import { bytesCodec, type CallOptions, type Client } from "../../sdk/index.ts";
-import { mapConcurrently } from "../../sdk/internal/map-concurrently.ts";
 import type { ConfigProblem } from "../config/config-problem.ts";
 import { configReportInfix, configReportPrefix, readConfigReport } from "../registry/records/config-report.ts";
 import { truncateOutput } from "../registry/records/state-record.ts";

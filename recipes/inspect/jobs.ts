@@ -1,10 +1,10 @@
 // Finds schedules and singletons. The store has no index of them. The leases lead to those that have an instance, and a
 // scan of the keys to those that have only their records.
 
+import { mapConcurrently } from "../../lib/async/map-concurrently.ts";
+import { ignoreDenial } from "../../sdk/for-recipes.ts";
 import { type CallOptions, type Client, op } from "../../sdk/index.ts";
-import { mapConcurrently } from "../../sdk/internal/map-concurrently.ts";
 import { checkCallOptions, checkType } from "../../sdk/internal/options.ts";
-import { ignoreDenial } from "../../sdk/internal.ts";
 import { checkClient } from "../internal/check-client.ts";
 import { readFromCluster } from "../internal/waiting.ts";
 import { type JobInfo, readJob, type StoredJob } from "../jobs/job-info.ts";

@@ -1,7 +1,7 @@
 // Infers the recipe that a key belongs to from the key layouts of the recipes and of etcd's other clients. The store has
 // no index of them. This is a heuristic for tools: any application can use the same layouts.
 
-import { formatLeaseId } from "../../sdk/internal.ts";
+import { formatLeaseId } from "../../sdk/for-recipes.ts";
 
 export interface RecipeKey {
   /**

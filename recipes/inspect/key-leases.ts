@@ -2,8 +2,8 @@
 // transfer gigabytes. A range comparison finds the parts that contain leased keys, and only those are read in full.
 
 import type { KeyWithLease } from "../../recipes/ownership/waiter-spec.ts";
+import { isDenied, keyIdentity, type LeaseInfo } from "../../sdk/for-recipes.ts";
 import { bytesCodec, type Client, compare, type KeyInfo, type KeyOrRange, QuorateError } from "../../sdk/index.ts";
-import { isDenied, keyIdentity, type LeaseInfo } from "../../sdk/internal.ts";
 import { shardsPrefix } from "../shards/layout.ts";
 import { classifyKey } from "./key-classifier.ts";
 import { afterDirectory, restOf } from "./scan-range.ts";

@@ -1,9 +1,9 @@
 // Finds the contenders of locks and elections. The store has no index of them, so they are found below a name or through
 // their leases, which are usually far fewer than keys.
 
+import { mapConcurrently } from "../../lib/async/map-concurrently.ts";
+import { ignoreDenial, type LeaseInfo } from "../../sdk/for-recipes.ts";
 import { bytesCodec, type Client, type Key, type KeyValue, type Op, op, QuorateError } from "../../sdk/index.ts";
-import { mapConcurrently } from "../../sdk/internal/map-concurrently.ts";
-import { ignoreDenial, type LeaseInfo } from "../../sdk/internal.ts";
 import { queuePrefix } from "../ownership/contenders.ts";
 import { kindOf, mayContend } from "../ownership/lock-kinds.ts";
 import { decodeSharedLimit, sharedLimitKey } from "../ownership/permit-limit.ts";

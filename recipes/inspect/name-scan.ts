@@ -1,7 +1,7 @@
 // Finds the names of queues, jobs and sets of shards. The store has no index of them, so their keys are found by a bounded scan.
 
+import { keyIdentity } from "../../sdk/for-recipes.ts";
 import type { Client } from "../../sdk/index.ts";
-import { keyIdentity } from "../../sdk/internal.ts";
 import { configReportInfix } from "../registry/records/config-report.ts";
 import { classifyKey } from "./key-classifier.ts";
 import { afterDirectory, restOf } from "./scan-range.ts";

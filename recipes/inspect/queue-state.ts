@@ -1,7 +1,7 @@
 // Reads what a queue's workers do, what waits for them, and what has failed.
 
+import { parseFields } from "../../lib/text/json-fields.ts";
 import { bytesCodec, type CallOptions, type Client, type KeyValue } from "../../sdk/index.ts";
-import { parseFields } from "../../sdk/internal/json-fields.ts";
 import { overdueAfterMs } from "../internal/run-monitor.ts";
 import { waitForCluster } from "../internal/waiting.ts";
 import { type LockContender, lenientText, parseHolder } from "../ownership/contenders.ts";

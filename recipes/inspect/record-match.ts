@@ -1,6 +1,6 @@
 // Matches one key against the table of records, without any request.
 
-import { formatLeaseId } from "../../sdk/internal.ts";
+import { formatLeaseId } from "../../sdk/for-recipes.ts";
 import { codecs } from "../config/releases/release-layout.ts";
 import { lenientText } from "../ownership/contenders.ts";
 import { stateMarker } from "../registry/records/state-record.ts";

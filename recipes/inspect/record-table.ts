@@ -3,7 +3,7 @@
 // A record is identified by its layout and its content. If its content is the application's, or could be plain data, it
 // counts only beside the records that prove its recipe; see `Recipe.proofs`.
 
-import { parseFields } from "../../sdk/internal/json-fields.ts";
+import { parseFields } from "../../lib/text/json-fields.ts";
 import { codecs } from "../config/releases/release-layout.ts";
 import { decodeKind, decodePeriod, jobKeys } from "../jobs/job-records.ts";
 import { decodeRecord } from "../jobs/schedule-record.ts";

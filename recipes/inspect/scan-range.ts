@@ -1,7 +1,7 @@
 // The ranges of a scan that skips keys. Positions have one character for each byte, because a key need not be UTF-8.
 
+import { keyIdentity, prefixEnd } from "../../sdk/for-recipes.ts";
 import type { KeyRange } from "../../sdk/index.ts";
-import { keyIdentity, prefixEnd } from "../../sdk/internal.ts";
 
 /** Returns the part of a prefix that starts at `position`, or `undefined` if that is beyond it. */
 export function restOf(prefix: string, position: string): KeyRange | undefined {

@@ -1,7 +1,7 @@
 // Reads the records of one recipe from the cluster, as far as they are in the client's namespace.
 
+import { ignoreDenial, isDenied } from "../../sdk/for-recipes.ts";
 import { bytesCodec, type CallOptions, type Client, type KeyRange } from "../../sdk/index.ts";
-import { ignoreDenial, isDenied } from "../../sdk/internal.ts";
 import { isProven, matchRecord, type RawKey, type RecipeRef, type RecordMatch } from "./record-match.ts";
 import { type Keys, type RecipeKind, recipes } from "./record-table.ts";
 

@@ -1,10 +1,10 @@
 // Retries of work that has no caller's deadline: `keepTrying` for one call, and `BackgroundTask` for a task that runs until
 // it is closed. Calls with a deadline use `retry` of waiting.ts.
 
+import { onAbort } from "../../lib/async/abort.ts";
+import { backoffMs } from "../../lib/time/backoff.ts";
+import { sleep } from "../../lib/time/timers.ts";
 import { type Client, ClosedError, type QuorateError } from "../../sdk/index.ts";
-import { onAbort } from "../../sdk/internal/abort.ts";
-import { backoffMs } from "../../sdk/internal/backoff.ts";
-import { sleep } from "../../sdk/internal/clock.ts";
 import { sharedState } from "../../sdk/internal/copies.ts";
 import type { Warn } from "../../sdk/internal/warn.ts";
 import { reasonOf, SessionLostError } from "../errors.ts";

@@ -1,13 +1,13 @@
 // Combines concurrent calls into one write, while each call keeps its own timeout and signal.
 
-import { type Timer } from "../../sdk/clock.ts";
+import { onAbort } from "../../lib/async/abort.ts";
+import { bindContext } from "../../lib/async/bind-context.ts";
+import { type Timer } from "../../lib/time/clock.ts";
+import { keepAliveDuring, maxTimerMs, sleep } from "../../lib/time/timers.ts";
+import { toMs } from "../../sdk/for-recipes.ts";
 import { AbortError, type CallOptions, type Client } from "../../sdk/index.ts";
-import { onAbort } from "../../sdk/internal/abort.ts";
 import { runDetached } from "../../sdk/internal/async-context.ts";
-import { bindContext } from "../../sdk/internal/bind-context.ts";
-import { keepAliveDuring, maxTimerMs, sleep } from "../../sdk/internal/clock.ts";
 import { sharedState } from "../../sdk/internal/copies.ts";
-import { toMs } from "../../sdk/internal.ts";
 import { waitTimeoutError } from "../errors.ts";
 import { cleanupTimeoutMs, connectionError, pendingWriteError, WaitDeadline, withDefaultTimeout } from "./waiting.ts";
 

@@ -1,9 +1,9 @@
 // Failures of the application's functions that no call can reject with.
 
 import type { EventEmitter } from "node:events";
-import { safeEmit } from "../../sdk/internal/safe-emit.ts";
+import { safeEmit } from "../../lib/async/safe-emit.ts";
+import { isPromiseLike } from "../../sdk/for-recipes.ts";
 import type { Warn } from "../../sdk/internal/warn.ts";
-import { isPromiseLike } from "../../sdk/internal.ts";
 
 /**
  * Calls a function of the application on data from the cluster. Every instance receives the same data, so an uncaught

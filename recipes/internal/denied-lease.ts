@@ -1,8 +1,8 @@
 // Once a role has lost its permission on one key of a lease, the server denies every put with that lease, and its
 // keepalives. The error does not say which key caused it.
 
+import { isDenied } from "../../sdk/for-recipes.ts";
 import { type Client, type Op, op } from "../../sdk/index.ts";
-import { isDenied } from "../../sdk/internal.ts";
 import { retryRead, type WaitDeadline } from "./waiting.ts";
 
 /** Returns whether the client may put `key`, but not with the lease. */

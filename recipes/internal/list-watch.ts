@@ -1,5 +1,7 @@
 // Lists a range at one revision, watches it from the next, and starts over with backoff whenever the watch fails.
 
+import { createDeferred, raceAbort } from "../../lib/async/abort.ts";
+import { ageMsOf, type Instant, instantOf } from "../../lib/time/instant.ts";
 import {
   type CallOptions,
   type Client,
@@ -10,8 +12,6 @@ import {
   type Watch,
   type WatchBatch,
 } from "../../sdk/index.ts";
-import { createDeferred, raceAbort } from "../../sdk/internal/abort.ts";
-import { ageMsOf, type Instant, instantOf } from "../../sdk/internal/instant.ts";
 import type { Warn } from "../../sdk/internal/warn.ts";
 import { BackgroundTask, type FailureWarning } from "./background.ts";
 import { isRetryable, waitForCluster } from "./waiting.ts";

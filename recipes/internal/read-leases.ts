@@ -1,6 +1,6 @@
+import { mapConcurrently } from "../../lib/async/map-concurrently.ts";
+import type { LeaseInfo } from "../../sdk/for-recipes.ts";
 import type { Client } from "../../sdk/index.ts";
-import { mapConcurrently } from "../../sdk/internal/map-concurrently.ts";
-import type { LeaseInfo } from "../../sdk/internal.ts";
 
 const maxConcurrentRequests = 32;
 

@@ -1,11 +1,11 @@
 // A live process is not progress: a callback that never settles keeps its session, so no other instance takes over.
 // A monitor enforces the time limit of one run of such a callback, and reports a run that takes long or ignores its signal.
 
-import type { Clock, Timer } from "../../sdk/clock.ts";
+import { createDeferred } from "../../lib/async/abort.ts";
+import type { Clock, Timer } from "../../lib/time/clock.ts";
+import { toMs } from "../../sdk/for-recipes.ts";
 import { type Duration, InvalidArgumentError, QuorateError, TimeoutError } from "../../sdk/index.ts";
-import { createDeferred } from "../../sdk/internal/abort.ts";
 import type { Warn } from "../../sdk/internal/warn.ts";
-import { toMs } from "../../sdk/internal.ts";
 import { type JobDiagnostics, jobChannel } from "../diagnostics.ts";
 
 /** How long a run without a time limit may take before the first warning. */

@@ -1,8 +1,8 @@
 // etcd applies the write that reaches its quota, and then returns the error of a full store. It rejects a retry whatever
 // its conditions, so only a read can tell the outcome.
 
+import type { CancelSignal } from "../../lib/async/abort.ts";
 import { IndeterminateError, type Op, QuorateError, type Txn, type TxnResult } from "../../sdk/index.ts";
-import type { CancelSignal } from "../../sdk/internal/abort.ts";
 import { isUnconfirmed, reasonOf } from "../errors.ts";
 
 /**

@@ -1,6 +1,7 @@
 // Commands that an error suggests. The user pastes them into a shell that knows nothing of the client's namespace.
+
+import { shellQuote, shellQuotePositional } from "../../lib/text/shell-quote.ts";
 import type { Client } from "../../sdk/index.ts";
-import { shellQuote, shellQuotePositional } from "../../sdk/internal/shell-quote.ts";
 
 /** Returns `quorate COMMAND KEY ARGUMENTS`, for a `key` or name in the namespace of `client`. `command` may end with flags. */
 export function suggestCommand(

@@ -1,7 +1,7 @@
 // How a recipe's write waits for an asynchronous schema.
 
+import { untilValidated } from "../../sdk/for-recipes.ts";
 import type { CallOptions, Client } from "../../sdk/index.ts";
-import { untilValidated } from "../../sdk/internal.ts";
 import { defaultTimeoutMs } from "./waiting.ts";
 
 /** Returns `options` with the rest of the timeout. Rejects with a `CodecError` if the schema refuses a value. */

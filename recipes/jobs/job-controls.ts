@@ -1,9 +1,9 @@
 // Follows the control keys of a job while this instance leads it.
 
+import { onAbort } from "../../lib/async/abort.ts";
+import { RangeMirror } from "../../sdk/for-recipes.ts";
 import type { Client, KeyValue, WatchBatch } from "../../sdk/index.ts";
-import { onAbort } from "../../sdk/internal/abort.ts";
 import type { Warn } from "../../sdk/internal/warn.ts";
-import { RangeMirror } from "../../sdk/internal.ts";
 import { ListWatch } from "../internal/list-watch.ts";
 import { anySignal } from "../internal/waiting.ts";
 import { lenientText } from "../ownership/contenders.ts";

@@ -1,5 +1,6 @@
 // Inspects and steers a schedule or singleton from any process.
 
+import { formatLeaseId } from "../../sdk/for-recipes.ts";
 import {
   type CallOptions,
   type Client,
@@ -11,7 +12,6 @@ import {
   type Txn,
 } from "../../sdk/index.ts";
 import { checkCallOptions, checkType } from "../../sdk/internal/options.ts";
-import { formatLeaseId } from "../../sdk/internal.ts";
 import { isUnconfirmed } from "../errors.ts";
 import { checkClient } from "../internal/check-client.ts";
 import { readFromCluster, retry, retryRead, type WaitDeadline, waitForCluster } from "../internal/waiting.ts";

@@ -1,7 +1,7 @@
 // Reads the state of one schedule or singleton from its keys.
 
+import { parseFields } from "../../lib/text/json-fields.ts";
 import { type Client, op } from "../../sdk/index.ts";
-import { parseFields } from "../../sdk/internal/json-fields.ts";
 import { overdueAfterMs } from "../internal/run-monitor.ts";
 import { type Contender, jobOf, type LockContender, lenientText, toLockContender } from "../ownership/contenders.ts";
 import { readLockState } from "../ownership/lock-state.ts";

@@ -6,7 +6,7 @@
 //   <name>//job/control/resumed  when the last pause of a schedule began and ended; the write that skips its slots deletes it
 
 import { hostname } from "node:os";
-import { fieldsOf, parseFields } from "../../sdk/internal/json-fields.ts";
+import { fieldsOf, parseFields } from "../../lib/text/json-fields.ts";
 import { jobFailingChannel, jobRunChannel } from "../diagnostics.ts";
 import { identifyError } from "../internal/describe-failure.ts";
 import { jobPrefix } from "../ownership/contenders.ts";

@@ -1,6 +1,7 @@
 // Runs a task, such as a migration, to completion once per cluster.
 //   <name>   completion marker: JSON with the host, process and time. The task is skipped while it exists.
 
+import { onAbort } from "../../lib/async/abort.ts";
 import {
   type CallOptions,
   type Client,
@@ -11,7 +12,6 @@ import {
   QuorateError,
   type Txn,
 } from "../../sdk/index.ts";
-import { onAbort } from "../../sdk/internal/abort.ts";
 import { checkOptions, checkType, sessionOptionNames } from "../../sdk/internal/options.ts";
 import { checkSameVersion } from "../../sdk/internal/same-version.ts";
 import { ttlToMs } from "../../sdk/internal/ttl.ts";

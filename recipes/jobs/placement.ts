@@ -5,11 +5,11 @@
 // all instances agree even if they run different schedules. Any other leader resigns between two runs and campaigns again,
 // until that candidate is at the head of the queue.
 
-import type { Timer } from "../../sdk/clock.ts";
+import type { Timer } from "../../lib/time/clock.ts";
+import { RangeMirror } from "../../sdk/for-recipes.ts";
 import type { Client, WatchBatch } from "../../sdk/index.ts";
 import { sharedState } from "../../sdk/internal/copies.ts";
 import type { Warn } from "../../sdk/internal/warn.ts";
-import { RangeMirror } from "../../sdk/internal.ts";
 import type { Leadership } from "../election/election.ts";
 import { ListWatch } from "../internal/list-watch.ts";
 import { isContender, lenientText, queuePrefix } from "../ownership/contenders.ts";

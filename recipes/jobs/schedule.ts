@@ -5,6 +5,10 @@
 //   <name>//job/     results, a pause and a requested run; see job-records.ts
 
 import type { Cron } from "croner";
+import { onAbort } from "../../lib/async/abort.ts";
+import { safeEmit } from "../../lib/async/safe-emit.ts";
+import { repeat, sleep, waitAtMost } from "../../lib/time/timers.ts";
+import { createDeadlineSignal, toMs } from "../../sdk/for-recipes.ts";
 import {
   type CallOptions,
   type Client,
@@ -14,13 +18,9 @@ import {
   op,
   QuorateError,
 } from "../../sdk/index.ts";
-import { onAbort } from "../../sdk/internal/abort.ts";
 import { ContextEmitter } from "../../sdk/internal/async-context.ts";
-import { repeat, sleep, waitAtMost } from "../../sdk/internal/clock.ts";
 import { checkCallOptions, checkChoice, checkOptions, checkType } from "../../sdk/internal/options.ts";
-import { safeEmit } from "../../sdk/internal/safe-emit.ts";
 import { type Warn, warnFor } from "../../sdk/internal/warn.ts";
-import { createDeadlineSignal, toMs } from "../../sdk/internal.ts";
 import { scheduleChannel } from "../diagnostics.ts";
 import type { Leadership } from "../election/election.ts";
 import { reasonOf } from "../errors.ts";

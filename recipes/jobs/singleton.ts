@@ -1,16 +1,16 @@
 // A task that runs on one instance at a time. The elected instance runs it, and the next takes over when that instance
 // stops, crashes or is partitioned.
 
+import { onAbort } from "../../lib/async/abort.ts";
+import { safeEmit } from "../../lib/async/safe-emit.ts";
+import { backoffMs, noJitter } from "../../lib/time/backoff.ts";
+import { keepAliveDuring, sleep } from "../../lib/time/timers.ts";
+import { createDeadlineSignal, type DeadlineSignal, toMs } from "../../sdk/for-recipes.ts";
 import { type CallOptions, type Client, type Duration, op, type QuorateError } from "../../sdk/index.ts";
-import { onAbort } from "../../sdk/internal/abort.ts";
 import { ContextEmitter } from "../../sdk/internal/async-context.ts";
-import { backoffMs, noJitter } from "../../sdk/internal/backoff.ts";
-import { keepAliveDuring, sleep } from "../../sdk/internal/clock.ts";
 import type { Job } from "../../sdk/internal/guarded-work.ts";
 import { checkCallOptions, checkOptions, checkType } from "../../sdk/internal/options.ts";
-import { safeEmit } from "../../sdk/internal/safe-emit.ts";
 import { type Warn, warnFor } from "../../sdk/internal/warn.ts";
-import { createDeadlineSignal, type DeadlineSignal, toMs } from "../../sdk/internal.ts";
 import { jobFailingChannel } from "../diagnostics.ts";
 import { Election, type Leadership } from "../election/election.ts";
 import { OwnershipLostError, reasonOf } from "../errors.ts";

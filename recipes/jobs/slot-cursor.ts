@@ -1,7 +1,7 @@
 // Decides which slot of a schedule runs next, and reports the slots that are skipped or late.
 
 import { Cron } from "croner";
-import type { Clock } from "../../sdk/clock.ts";
+import type { Clock } from "../../lib/time/clock.ts";
 import { InvalidArgumentError, QuorateError } from "../../sdk/index.ts";
 import { checkType } from "../../sdk/internal/options.ts";
 import type { Warn } from "../../sdk/internal/warn.ts";

@@ -1,9 +1,9 @@
 // Acquires several locks in a global order, which prevents deadlocks between callers.
 
+import { onAbort } from "../../lib/async/abort.ts";
+import { createDeadlineSignal } from "../../sdk/for-recipes.ts";
 import { type CallOptions, InvalidArgumentError, type Op, type Txn, type TxnResult } from "../../sdk/index.ts";
-import { onAbort } from "../../sdk/internal/abort.ts";
 import { checkCallOptions, checkType } from "../../sdk/internal/options.ts";
-import { createDeadlineSignal } from "../../sdk/internal.ts";
 import { isUnconfirmed, unconfirmedError } from "../errors.ts";
 import { checkClient } from "../internal/check-client.ts";
 import { anySignal, defaultTimeoutMs, hasZeroTimeout, WaitDeadline } from "../internal/waiting.ts";

@@ -2,12 +2,12 @@
 // with the lowest create revision is the owner.
 
 import { hostname } from "node:os";
+import { parseFields } from "../../lib/text/json-fields.ts";
+import { formatLeaseId } from "../../sdk/for-recipes.ts";
 import type { Client, Codec, KeyValue } from "../../sdk/index.ts";
 import { InvalidArgumentError } from "../../sdk/index.ts";
 import { sharedState } from "../../sdk/internal/copies.ts";
-import { parseFields } from "../../sdk/internal/json-fields.ts";
 import { checkType } from "../../sdk/internal/options.ts";
-import { formatLeaseId } from "../../sdk/internal.ts";
 import type { KeyWithLease } from "./waiter-spec.ts";
 
 export const queuePrefix = (name: string): string => `${name}/`;

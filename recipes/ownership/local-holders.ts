@@ -1,8 +1,8 @@
 // The locks that each client holds, so that a caller that waits for one of them is told why.
 
+import { TransientMap } from "../../lib/collections/transient-map.ts";
 import type { Client } from "../../sdk/index.ts";
 import { sharedState } from "../../sdk/internal/copies.ts";
-import { TransientMap } from "../../sdk/internal/transient-map.ts";
 import type { OwnershipKind } from "../errors.ts";
 
 /** The holders of one name, numbered in the order of their acquisitions. */

@@ -1,9 +1,9 @@
 // The in-process wait queues of a session. Its callers wait here before they create a key, for two reasons: they would
 // share the one key of a mutex or election, and every key makes the reads of all other waiters more expensive.
 
-import { type CancelSignal, onAbort } from "../../sdk/internal/abort.ts";
+import { type CancelSignal, onAbort } from "../../lib/async/abort.ts";
+import { TransientMap } from "../../lib/collections/transient-map.ts";
 import { sharedState } from "../../sdk/internal/copies.ts";
-import { TransientMap } from "../../sdk/internal/transient-map.ts";
 import type { Session } from "../session/session.ts";
 
 /** Limits how many callers of one session may have a key in a wait queue on the server. */

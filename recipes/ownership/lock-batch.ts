@@ -5,8 +5,8 @@
 // - A batch overtakes nobody, because its callers were all waiting before that rewrite.
 // - A release is confirmed by a later request, so a holder still learns that its key was deleted.
 
+import { sleep } from "../../lib/time/timers.ts";
 import { runDetached } from "../../sdk/internal/async-context.ts";
-import { sleep } from "../../sdk/internal/clock.ts";
 import { anySignal, timeLimit } from "../internal/waiting.ts";
 import type { LocalQueue } from "./local-queue.ts";
 import type { KeyOutcome, QueueEntry } from "./queue-entry.ts";

@@ -1,8 +1,8 @@
 // A write with an unknown outcome can be applied after its caller has given up and cleaned up. The resulting key has
 // no lease or that of a live session, so nothing else would ever delete it.
 
+import { onAbort } from "../../lib/async/abort.ts";
 import { type Client, compare, type KeyInfo, type KeyValue, op } from "../../sdk/index.ts";
-import { onAbort } from "../../sdk/internal/abort.ts";
 import { warnFor } from "../../sdk/internal/warn.ts";
 import { keepTrying } from "../internal/background.ts";
 import { ListWatch } from "../internal/list-watch.ts";

@@ -1,7 +1,7 @@
 // The limit of a semaphore, as each holder and waiter stores it in its key. Nothing else is stored, so an unused
 // semaphore has no keys, even after a crash.
 
-import { parseFields } from "../../sdk/internal/json-fields.ts";
+import { parseFields } from "../../lib/text/json-fields.ts";
 
 export interface PermitLimit {
   readonly permits: number;

@@ -9,6 +9,8 @@
 //   of its own requests has created. A late delete therefore matches no later entry, and no token is repeated.
 // - A waiter that gives up deletes its key, and returns only once the delete is confirmed or reported as unconfirmed.
 
+import { Canceler, type CancelSignal, raceAbort } from "../../lib/async/abort.ts";
+import { nextPageLimit, readFittingPage } from "../../sdk/for-recipes.ts";
 import {
   compare,
   type KeyRange,
@@ -19,9 +21,7 @@ import {
   QuorateError,
   type Txn,
 } from "../../sdk/index.ts";
-import { Canceler, type CancelSignal, raceAbort } from "../../sdk/internal/abort.ts";
 import { type WarningSource, warn, warnFor } from "../../sdk/internal/warn.ts";
-import { nextPageLimit, readFittingPage } from "../../sdk/internal.ts";
 import { isUnconfirmed, reasonOf, unconfirmedError } from "../errors.ts";
 import { keepTrying } from "../internal/background.ts";
 import { anySignal, awaitWatch, isRetryable, type WaitDeadline } from "../internal/waiting.ts";

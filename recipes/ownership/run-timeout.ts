@@ -1,7 +1,7 @@
 // The time limit of a callback that runs under locks. It has the meaning of a schedule's `runTimeout`.
 
+import { keepAliveDuring } from "../../lib/time/timers.ts";
 import type { CallOptions, Duration } from "../../sdk/index.ts";
-import { keepAliveDuring } from "../../sdk/internal/clock.ts";
 import { checkCallOptions } from "../../sdk/internal/options.ts";
 import { warnFor } from "../../sdk/internal/warn.ts";
 import { reasonOf } from "../errors.ts";

@@ -1,10 +1,10 @@
 // Tracks which keys of a session are in use, and guards the others against late writes. A write with an unknown outcome
 // can create its key at any time until the session ends, and that key would block a lock for as long.
 
+import { TransientMap } from "../../lib/collections/transient-map.ts";
 import { bytesCodec } from "../../sdk/index.ts";
 import { runDetached } from "../../sdk/internal/async-context.ts";
 import { sharedState } from "../../sdk/internal/copies.ts";
-import { TransientMap } from "../../sdk/internal/transient-map.ts";
 import { warnFor } from "../../sdk/internal/warn.ts";
 import { BackgroundTask } from "../internal/background.ts";
 import { anySignal, type CombinedSignal } from "../internal/waiting.ts";

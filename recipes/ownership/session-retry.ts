@@ -1,7 +1,7 @@
 // Retries of requests that depend on a session.
 
+import type { CancelSignal } from "../../lib/async/abort.ts";
 import { QuorateError } from "../../sdk/index.ts";
-import type { CancelSignal } from "../../sdk/internal/abort.ts";
 import { isUnconfirmed } from "../errors.ts";
 import { anySignal, retryWithLimit, type WaitDeadline } from "../internal/waiting.ts";
 import type { Session } from "../session/session.ts";

@@ -1,15 +1,15 @@
 // A pool of workers that process queue items.
 
 import { setMaxListeners } from "node:events";
+import { createDeferred, onAbort, raceAbort } from "../../lib/async/abort.ts";
+import { safeEmit } from "../../lib/async/safe-emit.ts";
+import { keepAliveDuring, sleep } from "../../lib/time/timers.ts";
+import { toMs } from "../../sdk/for-recipes.ts";
 import { type CallOptions, ClosedError, type Duration } from "../../sdk/index.ts";
-import { createDeferred, onAbort, raceAbort } from "../../sdk/internal/abort.ts";
 import { ContextEmitter, runDetached } from "../../sdk/internal/async-context.ts";
-import { keepAliveDuring, sleep } from "../../sdk/internal/clock.ts";
 import type { Job } from "../../sdk/internal/guarded-work.ts";
 import { callOptionNames, checkOptions, checkPositiveInteger } from "../../sdk/internal/options.ts";
-import { safeEmit } from "../../sdk/internal/safe-emit.ts";
 import { throttle, type Warn, warnFor } from "../../sdk/internal/warn.ts";
-import { toMs } from "../../sdk/internal.ts";
 import { reasonOf, SessionLostError } from "../errors.ts";
 import { keepTrying } from "../internal/background.ts";
 import { emitFailure } from "../internal/callbacks.ts";

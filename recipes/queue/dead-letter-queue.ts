@@ -1,7 +1,7 @@
 // The dead-letter queue holds items that failed too often, so that they do not block other items.
 
+import { raceAbort } from "../../lib/async/abort.ts";
 import { bytesCodec, type CallOptions, type Client, type Codec, op } from "../../sdk/index.ts";
-import { raceAbort } from "../../sdk/internal/abort.ts";
 import { checkCallOptions, checkPositiveInteger } from "../../sdk/internal/options.ts";
 import { retryRead, waitForCluster } from "../internal/waiting.ts";
 import { lenientText } from "../ownership/contenders.ts";

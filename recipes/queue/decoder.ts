@@ -1,9 +1,9 @@
 // Decodes claimed items. A consumer cannot tell an invalid item from one that a newer version has added, so it leaves the
 // item to other consumers for a while. That uses no attempts: they last for seconds, and a deploy takes minutes.
 
+import { createDeferred, raceAbort } from "../../lib/async/abort.ts";
+import { isPromiseLike } from "../../sdk/for-recipes.ts";
 import { type Codec, CodecError } from "../../sdk/index.ts";
-import { createDeferred, raceAbort } from "../../sdk/internal/abort.ts";
-import { isPromiseLike } from "../../sdk/internal.ts";
 import { reasonOf } from "../errors.ts";
 import { RunMonitor } from "../internal/run-monitor.ts";
 import { pendingWriteError, type WaitDeadline } from "../internal/waiting.ts";

@@ -1,11 +1,11 @@
 // Fetches items for pending `take` calls: watches the queue, claims the next items, and requeues items whose consumer
 // has crashed.
 
-import type { Timer } from "../../sdk/clock.ts";
+import { createDeferred, onAbort } from "../../lib/async/abort.ts";
+import type { Timer } from "../../lib/time/clock.ts";
+import { readFittingPage } from "../../sdk/for-recipes.ts";
 import { type Client, ClosedError, type Compare, op, QuorateError } from "../../sdk/index.ts";
-import { createDeferred, onAbort } from "../../sdk/internal/abort.ts";
 import { runDetached } from "../../sdk/internal/async-context.ts";
-import { readFittingPage } from "../../sdk/internal.ts";
 import { reasonOf } from "../errors.ts";
 import { BackgroundTask } from "../internal/background.ts";
 import { RunMonitor } from "../internal/run-monitor.ts";

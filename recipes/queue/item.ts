@@ -1,5 +1,7 @@
 // A claimed queue item. It belongs to the consumer until it is settled or the consumer's session ends.
 
+import { Canceler, onAbort } from "../../lib/async/abort.ts";
+import { createDeadlineSignal, type DeadlineSignal, formatLeaseId, toMs } from "../../sdk/for-recipes.ts";
 import {
   type CallOptions,
   type Compare,
@@ -12,9 +14,7 @@ import {
   QuorateError,
   type Txn,
 } from "../../sdk/index.ts";
-import { Canceler, onAbort } from "../../sdk/internal/abort.ts";
 import { checkCallOptions } from "../../sdk/internal/options.ts";
-import { createDeadlineSignal, type DeadlineSignal, formatLeaseId, toMs } from "../../sdk/internal.ts";
 import { OwnershipLostError, reasonOf } from "../errors.ts";
 import { keepTrying } from "../internal/background.ts";
 import { describeFailure } from "../internal/describe-failure.ts";

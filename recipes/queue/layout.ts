@@ -15,10 +15,10 @@
 // nested queue names.
 
 import { createHash } from "node:crypto";
-import type { Clock } from "../../sdk/clock.ts";
+import { type Random, randomUuid } from "../../lib/random.ts";
+import type { Clock } from "../../lib/time/clock.ts";
 import { bytesCodec, type Compare, compare, type KeyInfo, type KeyValue, type Op, op } from "../../sdk/index.ts";
 import { sharedState } from "../../sdk/internal/copies.ts";
-import { type Random, randomUuid } from "../../sdk/internal/random.ts";
 
 /**
  * Where a queue stores everything but its ready items.

@@ -1,7 +1,7 @@
 // Enqueues items exactly once. Items added while a write is in flight are batched into the next transaction.
 
+import { toMs } from "../../sdk/for-recipes.ts";
 import { type CallOptions, type Compare, compare, type Op, op } from "../../sdk/index.ts";
-import { toMs } from "../../sdk/internal.ts";
 import { reasonOf, unconfirmedError } from "../errors.ts";
 import { type Batch, Batcher } from "../internal/batcher.ts";
 import {

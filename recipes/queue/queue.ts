@@ -1,6 +1,8 @@
 // A work queue with at-least-once delivery. See layout.ts for the stored format.
 
 import { inspect } from "node:util";
+import { backoffMs, noJitter } from "../../lib/time/backoff.ts";
+import { type EncodedValue, encodeForWrite, toMs, validationOf } from "../../sdk/for-recipes.ts";
 import {
   bytesCodec,
   type CallOptions,
@@ -13,10 +15,8 @@ import {
   type RetryOptions,
   stringCodec,
 } from "../../sdk/index.ts";
-import { backoffMs, noJitter } from "../../sdk/internal/backoff.ts";
 import { checkCallOptions, checkChoice, checkOptions, checkPositiveInteger } from "../../sdk/internal/options.ts";
 import { warnFor } from "../../sdk/internal/warn.ts";
-import { type EncodedValue, encodeForWrite, toMs, validationOf } from "../../sdk/internal.ts";
 import { SharedWriters } from "../internal/batcher.ts";
 import { rollingDeployMs } from "../internal/rolling-deploy.ts";
 import { toRunTimeoutMs } from "../internal/run-monitor.ts";

@@ -1,7 +1,7 @@
 // The next ready items of a backlog, read before a worker is free, so that claiming one needs no read. Reading reserves
 // nothing. Each item comes with conditions under which no other has moved ahead of it, and its claim compares them.
 
-import type { Clock } from "../../sdk/clock.ts";
+import type { Clock } from "../../lib/time/clock.ts";
 import { type Compare, compare } from "../../sdk/index.ts";
 import { type Backlog, type Candidate, type SearchResult, versionOf } from "./finder.ts";
 import { dueImmediately, type QueueLayout } from "./layout.ts";

@@ -1,7 +1,7 @@
 // Requeues all dead letters of a queue, many per transaction.
 
+import { toMs } from "../../sdk/for-recipes.ts";
 import { bytesCodec, type CallOptions, compare, type KeyInfo, type Op, op } from "../../sdk/index.ts";
-import { toMs } from "../../sdk/internal.ts";
 import { reasonOf, unconfirmedError } from "../errors.ts";
 import { backoff, readTxn, retryRead, type WaitDeadline, waitForCluster } from "../internal/waiting.ts";
 import { connectedWriter, type QueueContext } from "./context.ts";

@@ -1,9 +1,9 @@
 // The key layout that a queue was created with. Its first write stores a marker, which every process checks, because a
 // process in the other layout would not see the delayed, claimed and dead-lettered items.
 
+import { isDenied } from "../../sdk/for-recipes.ts";
 import { type Client, compare, op, QuorateError } from "../../sdk/index.ts";
 import { sharedState } from "../../sdk/internal/copies.ts";
-import { isDenied } from "../../sdk/internal.ts";
 import { isRetryable, readTxn, retry, type WaitDeadline } from "../internal/waiting.ts";
 import { type QueueKeyLayout, QueueLayout } from "./layout.ts";
 

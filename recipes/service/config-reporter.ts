@@ -2,8 +2,8 @@
 // sign would be a failed deploy.
 
 import { isDeepStrictEqual } from "node:util";
+import { randomUuid } from "../../lib/random.ts";
 import type { Client } from "../../sdk/index.ts";
-import { randomUuid } from "../../sdk/internal/random.ts";
 import { warn } from "../../sdk/internal/warn.ts";
 import type { Config } from "../config/config.ts";
 import type { ConfigProblem } from "../config/config-problem.ts";

@@ -2,8 +2,7 @@
 
 import { type AddressInfo, isIPv6 } from "node:net";
 import { networkInterfaces } from "node:os";
-import { InvalidArgumentError } from "../../sdk/index.ts";
-import { isLoopbackHost } from "../../sdk/internal/loopback.ts";
+import { isLoopbackHost } from "../../lib/net/loopback.ts";
 import {
   defaultRouteProbe,
   isContainerBridge,
@@ -11,8 +10,9 @@ import {
   isLinkLocal,
   isWildcard,
   sourceAddress,
-} from "../../sdk/internal/own-address.ts";
-import { variableText } from "../../sdk/internal/value-syntax.ts";
+} from "../../lib/net/own-address.ts";
+import { variableText } from "../../lib/text/value-syntax.ts";
+import { InvalidArgumentError } from "../../sdk/index.ts";
 import { splitAddress } from "../registry/records/address.ts";
 
 /**

@@ -2,8 +2,8 @@
 
 import { constants } from "node:os";
 import { isMainThread } from "node:worker_threads";
+import { nextTurn, systemClock } from "../../lib/time/timers.ts";
 import { InvalidArgumentError, QuorateError } from "../../sdk/index.ts";
-import { nextTurn, systemClock } from "../../sdk/internal/clock.ts";
 import { sharedState } from "../../sdk/internal/copies.ts";
 
 type Listener = ((...args: unknown[]) => void) & { readonly listener?: Listener };

@@ -1,8 +1,8 @@
 // Selects the session that a recipe uses: a given one, or one shared by the recipes of a client. Existing locks are
 // never moved to a new session; after a loss, only new operations get one.
 
+import { raceAbort } from "../../lib/async/abort.ts";
 import type { CallOptions, Client, SessionOptions } from "../../sdk/index.ts";
-import { raceAbort } from "../../sdk/internal/abort.ts";
 import { runDetached } from "../../sdk/internal/async-context.ts";
 import { sharedState } from "../../sdk/internal/copies.ts";
 import { checkOptions, sessionOptionNames } from "../../sdk/internal/options.ts";

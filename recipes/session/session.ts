@@ -1,7 +1,10 @@
 // A session is a lease that is kept alive. Locks, leaderships and registrations are attached to one. A lost session
 // never recovers; open a new one instead.
 
-import type { Clock } from "../../sdk/clock.ts";
+import { Canceler, type CancelSignal, createDeferred } from "../../lib/async/abort.ts";
+import { safeEmit } from "../../lib/async/safe-emit.ts";
+import type { Clock } from "../../lib/time/clock.ts";
+import { createDeadlineSignal, formatLeaseId, type LeaseHandle, toMs } from "../../sdk/for-recipes.ts";
 import {
   type CallOptions,
   type Client,
@@ -9,15 +12,12 @@ import {
   type SessionLostReason,
   type SessionOptions,
 } from "../../sdk/index.ts";
-import { Canceler, type CancelSignal, createDeferred } from "../../sdk/internal/abort.ts";
 import { ContextEmitter, runDetached } from "../../sdk/internal/async-context.ts";
 import { brand } from "../../sdk/internal/copies.ts";
 import { callbackTimeoutMs } from "../../sdk/internal/guarded-work.ts";
 import { callOptionNames, checkCallOptions, checkOptions, sessionOptionNames } from "../../sdk/internal/options.ts";
-import { safeEmit } from "../../sdk/internal/safe-emit.ts";
 import { ttlDefault } from "../../sdk/internal/ttl.ts";
 import { warn, warnFor } from "../../sdk/internal/warn.ts";
-import { createDeadlineSignal, formatLeaseId, type LeaseHandle, toMs } from "../../sdk/internal.ts";
 import { reasonOf, SessionLostError } from "../errors.ts";
 import { keepTrying } from "../internal/background.ts";
 import { checkClient } from "../internal/check-client.ts";

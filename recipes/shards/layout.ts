@@ -6,10 +6,10 @@
 // - `members/<member>`, leased: a process that accepts shards.
 // - `owners/<id>`, leased: the right to run one task. Its mod revision is the token.
 
+import { parseFields } from "../../lib/text/json-fields.ts";
+import { RangeMirror } from "../../sdk/for-recipes.ts";
 import { type Compare, compare, InvalidArgumentError, type KeyValue, type WatchBatch } from "../../sdk/index.ts";
-import { parseFields } from "../../sdk/internal/json-fields.ts";
 import { checkType } from "../../sdk/internal/options.ts";
-import { RangeMirror } from "../../sdk/internal.ts";
 
 /** Every member receives every move, and plans in time proportional to the number of shards. */
 export const maxShards = 10_000;

@@ -4,7 +4,7 @@
 // - The next writes are planned from a view that includes the previous ones.
 
 import { isDeepStrictEqual } from "node:util";
-import type { Timer } from "../../sdk/clock.ts";
+import type { Timer } from "../../lib/time/clock.ts";
 import { type Compare, compare, type Op, op, QuorateError, type Txn } from "../../sdk/index.ts";
 import type { Warn } from "../../sdk/internal/warn.ts";
 import { isUnconfirmed } from "../errors.ts";

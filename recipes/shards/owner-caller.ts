@@ -1,10 +1,10 @@
 // The retry loop of calls to the owner of a shard. A call by name moves on to another instance. Here only one member can
 // serve the call, so it waits for the next owner instead.
 
+import { backoffMs } from "../../lib/time/backoff.ts";
+import { sleep } from "../../lib/time/timers.ts";
+import { toMs } from "../../sdk/for-recipes.ts";
 import { type CallOptions, type Client, QuorateError } from "../../sdk/index.ts";
-import { backoffMs } from "../../sdk/internal/backoff.ts";
-import { sleep } from "../../sdk/internal/clock.ts";
-import { toMs } from "../../sdk/internal.ts";
 import { anySignal, defaultTimeoutMs } from "../internal/waiting.ts";
 import { type Attempt, type Call, isUnconnected } from "../registry/calls/attempt.ts";
 import type { Target } from "../registry/calls/destination.ts";

@@ -1,6 +1,7 @@
 // A live view of the owners of a set of shards, for members and for processes that own nothing.
 
 import { createHash } from "node:crypto";
+import { safeEmit } from "../../lib/async/safe-emit.ts";
 import {
   type CallOptions,
   type Client,
@@ -13,7 +14,6 @@ import {
 } from "../../sdk/index.ts";
 import { ContextEmitter } from "../../sdk/internal/async-context.ts";
 import { checkCallOptions, checkOptions, checkType } from "../../sdk/internal/options.ts";
-import { safeEmit } from "../../sdk/internal/safe-emit.ts";
 import { warnFor } from "../../sdk/internal/warn.ts";
 import { isUnconfirmed, withOutcome } from "../errors.ts";
 import { checkClient } from "../internal/check-client.ts";

@@ -1,5 +1,7 @@
 // One call of the task, under one token.
 
+import { onAbort } from "../../lib/async/abort.ts";
+import { createDeadlineSignal } from "../../sdk/for-recipes.ts";
 import {
   type CallOptions,
   compare,
@@ -9,10 +11,8 @@ import {
   QuorateError,
   type Txn,
 } from "../../sdk/index.ts";
-import { onAbort } from "../../sdk/internal/abort.ts";
 import { brand } from "../../sdk/internal/copies.ts";
 import type { Warn } from "../../sdk/internal/warn.ts";
-import { createDeadlineSignal } from "../../sdk/internal.ts";
 import { type OwnershipDiagnostics, ownershipChannel } from "../diagnostics.ts";
 import { OwnershipLostError, type OwnershipLostReason } from "../errors.ts";
 import { Condition } from "../internal/condition.ts";

@@ -1,10 +1,10 @@
 // A member of a set of shards: its sessions, the loops that plan and write, and its shutdown.
 
+import { keepAliveDuring, sleep, waitAtMost } from "../../lib/time/timers.ts";
+import { toMs } from "../../sdk/for-recipes.ts";
 import { type CallOptions, type Client, type Duration, InvalidArgumentError, QuorateError } from "../../sdk/index.ts";
-import { keepAliveDuring, sleep, waitAtMost } from "../../sdk/internal/clock.ts";
 import { checkCallOptions, checkOptions, checkPositiveInteger, checkType } from "../../sdk/internal/options.ts";
 import { throttle, type Warn, warnFor } from "../../sdk/internal/warn.ts";
-import { toMs } from "../../sdk/internal.ts";
 import { reasonOf, SessionLostError } from "../errors.ts";
 import { BackgroundTask } from "../internal/background.ts";
 import { emitFailure } from "../internal/callbacks.ts";

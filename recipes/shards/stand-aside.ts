@@ -1,7 +1,7 @@
 // Decides when a member gives up its share because it cannot run any task, as with a bad credential.
 
+import { backoffMs, noJitter } from "../../lib/time/backoff.ts";
 import { QuorateError } from "../../sdk/index.ts";
-import { backoffMs, noJitter } from "../../sdk/internal/backoff.ts";
 import type { Warn } from "../../sdk/internal/warn.ts";
 import { maxRestartDelayMs } from "../jobs/singleton.ts";
 

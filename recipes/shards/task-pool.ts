@@ -4,9 +4,9 @@
 // - An owner key is released or rewritten only while no task uses it.
 // - The pool outlives sessions, so a shard that this process claims again waits for its previous task.
 
+import { onAbort } from "../../lib/async/abort.ts";
+import { backoffMs } from "../../lib/time/backoff.ts";
 import type { Client } from "../../sdk/index.ts";
-import { onAbort } from "../../sdk/internal/abort.ts";
-import { backoffMs } from "../../sdk/internal/backoff.ts";
 import type { Warn } from "../../sdk/internal/warn.ts";
 import { maxRestartDelayMs } from "../jobs/singleton.ts";
 import { assign } from "./assignment.ts";

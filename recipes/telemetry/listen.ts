@@ -1,7 +1,12 @@
 // Typed subscriptions to the diagnostics channels of the SDK and the recipes.
 
 import { subscribe, unsubscribe } from "node:diagnostics_channel";
-import type { CallDiagnostics, ConnectionDiagnostics, LeaseDiagnostics, WatchDiagnostics } from "../../sdk/internal.ts";
+import type {
+  CallDiagnostics,
+  ConnectionDiagnostics,
+  LeaseDiagnostics,
+  WatchDiagnostics,
+} from "../../sdk/for-recipes.ts";
 import type {
   ConfigDiagnostics,
   JobDiagnostics,

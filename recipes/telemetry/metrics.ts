@@ -1,8 +1,8 @@
 // Prometheus metrics for the clients and recipes in this process. The caller passes in prom-client, because the metrics
 // must be registered with the same copy that serves the program's `/metrics` endpoint.
 
+import { systemClock } from "../../lib/time/timers.ts";
 import type { SessionLostReason } from "../../sdk/index.ts";
-import { systemClock } from "../../sdk/internal/clock.ts";
 import { checkOptions } from "../../sdk/internal/options.ts";
 import { warn } from "../../sdk/internal/warn.ts";
 import { reasonOf } from "../errors.ts";

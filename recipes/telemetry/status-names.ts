@@ -1,5 +1,5 @@
 // Low-cardinality names of statuses and errors, for metric labels and span attributes.
-import { grpcStatus } from "../../sdk/internal.ts";
+import { grpcStatus } from "../../sdk/for-recipes.ts";
 import type { RequestDiagnostics } from "../diagnostics.ts";
 
 /** gRPC status names, such as `DEADLINE_EXCEEDED`, indexed by code. */

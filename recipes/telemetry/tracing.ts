@@ -2,10 +2,10 @@
 // the copy that the program's exporters are registered with. Call spans follow the RPC semantic conventions.
 
 import { AsyncLocalStorage } from "node:async_hooks";
+import { systemClock } from "../../lib/time/timers.ts";
+import type { CallDiagnostics } from "../../sdk/for-recipes.ts";
 import { detachedWork, runDetached } from "../../sdk/internal/async-context.ts";
-import { systemClock } from "../../sdk/internal/clock.ts";
 import { checkOptions } from "../../sdk/internal/options.ts";
-import type { CallDiagnostics } from "../../sdk/internal.ts";
 import type { OwnershipDiagnostics, RequestDiagnostics } from "../diagnostics.ts";
 import { listen } from "./listen.ts";
 import { errorType, requestCode, statusNames } from "./status-names.ts";

@@ -1,12 +1,12 @@
 // The leases that expire topic messages and the IDs of finished queue items. They are never renewed. Each lease is reused for a quarter of the retention
 // period, across topics, so messages are retained up to 25% longer than requested.
 
+import { raceAbort } from "../../lib/async/abort.ts";
+import { isDenied } from "../../sdk/for-recipes.ts";
 import type { Client, DurationString } from "../../sdk/index.ts";
 import { InvalidArgumentError, QuorateError } from "../../sdk/index.ts";
-import { raceAbort } from "../../sdk/internal/abort.ts";
 import { sharedState } from "../../sdk/internal/copies.ts";
 import { ttlToMs } from "../../sdk/internal/ttl.ts";
-import { isDenied } from "../../sdk/internal.ts";
 import { isLeaseDenied } from "../internal/denied-lease.ts";
 import { retryRead, type WaitDeadline } from "../internal/waiting.ts";
 

@@ -3,6 +3,9 @@
 // It passes a gap or an invalid message only if the application or an operator has chosen that.
 // It does not use internal/list-watch.ts, which loads a whole range into memory in key order.
 
+import { raceAbort } from "../../lib/async/abort.ts";
+import { keepAliveDuring, waitAtMost } from "../../lib/time/timers.ts";
+import { isPromiseLike, nextPageLimit, readFittingPage } from "../../sdk/for-recipes.ts";
 import {
   bytesCodec,
   type CallOptions,
@@ -17,10 +20,7 @@ import {
   QuorateError,
   type Watch,
 } from "../../sdk/index.ts";
-import { raceAbort } from "../../sdk/internal/abort.ts";
-import { keepAliveDuring, waitAtMost } from "../../sdk/internal/clock.ts";
 import { type Warn, warnFor } from "../../sdk/internal/warn.ts";
-import { isPromiseLike, nextPageLimit, readFittingPage } from "../../sdk/internal.ts";
 import { reasonOf } from "../errors.ts";
 import { keepTrying } from "../internal/background.ts";
 import { rollingDeployMs } from "../internal/rolling-deploy.ts";

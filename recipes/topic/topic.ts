@@ -5,6 +5,7 @@
 //   <name>/counts/<reader>                     "<position> <count>": how many messages the reader had passed at that position
 // <time> is the publisher's time in Unix milliseconds.
 
+import { encodeForWrite } from "../../sdk/for-recipes.ts";
 import {
   bytesCodec,
   type CallOptions,
@@ -16,7 +17,6 @@ import {
   stringCodec,
 } from "../../sdk/index.ts";
 import { checkChoice, checkOptions } from "../../sdk/internal/options.ts";
-import { encodeForWrite } from "../../sdk/internal.ts";
 import { checkClient } from "../internal/check-client.ts";
 import { commitSettled } from "../internal/settled-commit.ts";
 import { waitForValidation } from "../internal/validation.ts";

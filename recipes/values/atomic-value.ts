@@ -2,8 +2,8 @@
 //   <name>                             the value
 //   <name>/receipts/<lease>-<random>   idempotency keys, see idempotent-writer.ts
 
+import { raceAbort } from "../../lib/async/abort.ts";
 import { bytesCodec, type CallOptions, type Client, compare, type KeyValue, op } from "../../sdk/index.ts";
-import { raceAbort } from "../../sdk/internal/abort.ts";
 import {
   backoff,
   connectionError,

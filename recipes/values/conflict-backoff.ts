@@ -1,8 +1,8 @@
 // Paces the attempts of one compare-and-swap. One writer wins each round, so N writers that all keep retrying send
 // N²/2 writes. They must instead spread out over about N rounds, without knowing N or how long a round takes.
 
-import type { CancelSignal } from "../../sdk/internal/abort.ts";
-import { sleep } from "../../sdk/internal/clock.ts";
+import type { CancelSignal } from "../../lib/async/abort.ts";
+import { sleep } from "../../lib/time/timers.ts";
 import { retryBackoff, type Timing } from "../internal/waiting.ts";
 
 /** The longest pause, in attempts. Without a limit, a writer would get ever fewer turns while newer ones keep winning. */

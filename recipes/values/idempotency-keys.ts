@@ -2,7 +2,7 @@
 // used by one writer at a time. Writers with the same session and prefix reuse keys, and idle keys are deleted, so that
 // creating many `Counter` or `Queue` objects leaks nothing.
 
-import type { Timer } from "../../sdk/clock.ts";
+import type { Timer } from "../../lib/time/clock.ts";
 import { sharedState } from "../../sdk/internal/copies.ts";
 import { uniquePart } from "../ownership/contenders.ts";
 import type { Session } from "../session/session.ts";

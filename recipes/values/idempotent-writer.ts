@@ -4,8 +4,8 @@
 // stored ID shows whether the transaction was applied. If it was not, the key is overwritten, so that a delayed request
 // fails its compare.
 
+import { randomUuid } from "../../lib/random.ts";
 import { type Client, type Compare, compare, type Op, type OpResults, op, QuorateError } from "../../sdk/index.ts";
-import { randomUuid } from "../../sdk/internal/random.ts";
 import { SessionLostError, unconfirmedError } from "../errors.ts";
 import { commitSettled } from "../internal/settled-commit.ts";
 import { isRetryable, type WaitDeadline } from "../internal/waiting.ts";

@@ -1,9 +1,9 @@
 // A shared value with atomic updates and change notifications.
 
+import { onAbort, raceAbort } from "../../lib/async/abort.ts";
+import { decodeValue, encodeForWrite } from "../../sdk/for-recipes.ts";
 import { type CallOptions, type Client, type Codec, stringCodec } from "../../sdk/index.ts";
-import { onAbort, raceAbort } from "../../sdk/internal/abort.ts";
 import { checkOptions } from "../../sdk/internal/options.ts";
-import { decodeValue, encodeForWrite } from "../../sdk/internal.ts";
 import { LatestQueue } from "../internal/latest-queue.ts";
 import { ListWatch } from "../internal/list-watch.ts";
 import { waitForValidation } from "../internal/validation.ts";

@@ -1,5 +1,7 @@
 // The Maintenance service: status, alarms, defragmentation, hashes and snapshots.
 
+import { createDeferred, type Deferred, onAbort } from "../../lib/async/abort.ts";
+import { keepAliveDuring, keepProcessAlive } from "../../lib/time/timers.ts";
 import {
   AlarmRequest_AlarmAction,
   AlarmType,
@@ -9,8 +11,6 @@ import { maintenanceMethods } from "../call/methods.ts";
 import { abortError, toClientError } from "../call/server-errors.ts";
 import type { UnaryInvoker } from "../call/unary-invoker.ts";
 import { CallFailure, grpcStatus } from "../connection/grpc-status.ts";
-import { createDeferred, type Deferred, onAbort } from "../internal/abort.ts";
-import { keepAliveDuring, keepProcessAlive } from "../internal/clock.ts";
 import { checkCallOptions } from "../internal/options.ts";
 import { type Header, toHeader } from "../keys/key-value.ts";
 import type { CallOptions } from "../options.ts";

@@ -1,5 +1,6 @@
 // Calls with etcd's protobuf messages, for tools that print responses unchanged.
 
+import type { CancelSignal } from "../../lib/async/abort.ts";
 import type { LeaseKeepAliveResponse } from "../../proto/gen/etcdserverpb/rpc.ts";
 import {
   authMethods,
@@ -18,7 +19,6 @@ import type { Metadata, UnaryOptions } from "../connection/connection.ts";
 import type { Ready } from "../connection/endpoint-pool.ts";
 import { CallFailure, grpcStatus } from "../connection/grpc-status.ts";
 import type { StreamCall, StreamHandlers } from "../connection/stream-call.ts";
-import type { CancelSignal } from "../internal/abort.ts";
 import { checkCallOptions } from "../internal/options.ts";
 import type { WireNamespace } from "../keys/wire-namespace.ts";
 import { renewOnce } from "../lease/renew-once.ts";

@@ -5,8 +5,11 @@ import { createHash, X509Certificate } from "node:crypto";
 import { readFile, realpath } from "node:fs/promises";
 import { hostname } from "node:os";
 import { resolve } from "node:path";
+import { decodeLossily } from "../../lib/text/decode.ts";
+import { type Timer } from "../../lib/time/clock.ts";
+import { waitAtMost } from "../../lib/time/timers.ts";
 import { CertificatesDefinition } from "../../proto/gen/quoratepb/certificate.ts";
-import { type Timer } from "../clock.ts";
+import { expiryMsOf, firstIssuedMsOf, renewalTtlMsOf } from "../../proto/renewable-certificate.ts";
 import {
   filesOf,
   type Renewal,
@@ -16,9 +19,6 @@ import {
   withRenewal,
 } from "../connection/tls-source.ts";
 import { runDetached } from "../internal/async-context.ts";
-import { waitAtMost } from "../internal/clock.ts";
-import { expiryMsOf, firstIssuedMsOf, renewalTtlMsOf } from "../internal/renewable-certificate.ts";
-import { decodeLossily } from "../internal/text.ts";
 import { warn } from "../internal/warn.ts";
 import type { Logger } from "../logger.ts";
 import type { TlsOptions, TlsSource } from "../options.ts";

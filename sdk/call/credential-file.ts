@@ -2,7 +2,7 @@
 import { constants } from "node:fs";
 import { access, lstat, stat, statfs } from "node:fs/promises";
 import { dirname } from "node:path";
-import { replaceFile } from "../internal/atomic-file.ts";
+import { replaceFile } from "../../lib/files/atomic-file.ts";
 
 /** The `statfs` type of Linux's overlayfs, which holds the writable layer of a container. */
 const overlayFileSystem = 0x794c7630;

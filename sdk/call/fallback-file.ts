@@ -3,10 +3,10 @@
 import { readFileSync } from "node:fs";
 import { realpath } from "node:fs/promises";
 import { isDeepStrictEqual } from "node:util";
+import { decodeFile } from "../../lib/text/decode.ts";
 import { parseAddress } from "../connection/address.ts";
 import type { Metadata } from "../connection/connection.ts";
 import { readContextFile, type SavedFallbacks } from "../context.ts";
-import { decodeFile } from "../internal/text.ts";
 import { warn } from "../internal/warn.ts";
 import type { Logger } from "../logger.ts";
 import { checkOnVolume, replaceCredentialFile } from "./credential-file.ts";

@@ -1,4 +1,6 @@
 // Identifies the store and the member on a new connection, before any request is sent on it.
+
+import { sleep } from "../../lib/time/timers.ts";
 import { type ResponseHeader, StatusResponse, WatchRequest, WatchResponse } from "../../proto/gen/etcdserverpb/rpc.ts";
 import type { LineageResponse } from "../../proto/gen/quoratepb/lineage.ts";
 import type { Connection } from "../connection/connection.ts";
@@ -7,7 +9,6 @@ import { CallFailure, grpcStatus, ProxyFailure } from "../connection/grpc-status
 import { hedge } from "../connection/hedge.ts";
 import type { SavedFallbacks } from "../context.ts";
 import type { StoreMismatchError } from "../errors.ts";
-import { sleep } from "../internal/clock.ts";
 import type { ClientOptions } from "../options.ts";
 import { authMethods, lineageMethod, maintenanceMethods, watchMethod } from "./methods.ts";
 import { isConnectionRejected } from "./server-errors.ts";

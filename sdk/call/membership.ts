@@ -4,15 +4,15 @@
 // A proxy with a namespace may return the list of the members behind it, although they serve other keys. The list is
 // therefore used only if there is evidence that the configured endpoints serve the same keys as the members.
 
+import { dialsOwnMachine } from "../../lib/net/loopback.ts";
+import type { Timer } from "../../lib/time/clock.ts";
 import type { MemberListResponse } from "../../proto/gen/etcdserverpb/rpc.ts";
-import type { Timer } from "../clock.ts";
 import { type Address, parseAddress } from "../connection/address.ts";
 import type { Connection } from "../connection/connection.ts";
 import type { Endpoint } from "../connection/endpoint.ts";
 import { CallFailure } from "../connection/grpc-status.ts";
 import { InvalidArgumentError } from "../errors.ts";
 import { runDetached } from "../internal/async-context.ts";
-import { dialsOwnMachine } from "../internal/loopback.ts";
 import type { FallbackFile } from "./fallback-file.ts";
 import { clusterMethods } from "./methods.ts";
 import { isTokenRejected } from "./server-errors.ts";

@@ -1,6 +1,7 @@
 // Converts failed calls to SDK errors. It matches etcd's error messages, because status codes alone do
 // not distinguish a compacted revision from a future one, or show whether a failed write can still be applied.
 
+import type { CancelSignal } from "../../lib/async/abort.ts";
 import { type CallFailure, grpcStatus, LocalFailure } from "../connection/grpc-status.ts";
 import type { ErrorDetails } from "../errors.ts";
 import {
@@ -16,7 +17,6 @@ import {
   RateLimitError,
   TimeoutError,
 } from "../errors.ts";
-import type { CancelSignal } from "../internal/abort.ts";
 
 /** Whether a call can modify the store. Only reads are retried after a lost response. */
 export type CallKind = "read" | "write";

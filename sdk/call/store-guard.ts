@@ -3,12 +3,13 @@
 //
 // A lower revision alone proves nothing, because the member may be lagging. A mismatch is reported only if a request
 // that goes through Raft also returns the lower revision.
+
+import { sleep, waitAtMost } from "../../lib/time/timers.ts";
 import { type ResponseHeader, TxnRequest, TxnResponse } from "../../proto/gen/etcdserverpb/rpc.ts";
 import type { LineageResponse } from "../../proto/gen/quoratepb/lineage.ts";
 import type { Connection, Metadata, UnaryOptions } from "../connection/connection.ts";
 import { CallFailure, grpcStatus } from "../connection/grpc-status.ts";
 import { type Outcome, type StoreIdentity, StoreMismatchError } from "../errors.ts";
-import { sleep, waitAtMost } from "../internal/clock.ts";
 import { kvMethods } from "./methods.ts";
 import { isTransient, isUnprocessed } from "./server-errors.ts";
 

@@ -1,9 +1,9 @@
 // Exchanges the username and password for an auth token. The token is shared by all calls and replaced when a member
 // rejects it.
 
+import { waitAtMost } from "../../lib/time/timers.ts";
 import { QuorateError, TimeoutError } from "../errors.ts";
 import { runDetached } from "../internal/async-context.ts";
-import { waitAtMost } from "../internal/clock.ts";
 import type { InternalCallOptions } from "../internal/options.ts";
 import type { Logger } from "../logger.ts";
 import type { Credentials } from "../options.ts";

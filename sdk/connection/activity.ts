@@ -1,7 +1,7 @@
 // Decides which received data shows that a connection is alive. A proxy sends frames of its own even if its member hangs,
 // so normally only responses count. But on a slow link, health checks wait behind an upload, and flow control frames are
 // all that arrives until it ends.
-import type { Clock } from "../clock.ts";
+import type { Clock } from "../../lib/time/clock.ts";
 import type { Transport } from "../internal/transport.ts";
 
 /** About 250 kbit/s. A lower rate would delay the detection of a hung member further. */

@@ -1,9 +1,9 @@
 // Parses endpoint and proxy URLs.
 
 import { unescape as percentDecode } from "node:querystring";
+import { redactUrl } from "../../lib/text/redact-url.ts";
+import { splitList } from "../../lib/text/value-syntax.ts";
 import { InvalidArgumentError } from "../errors.ts";
-import { redactUrl } from "../internal/redact-url.ts";
-import { splitList } from "../internal/value-syntax.ts";
 
 export interface Address {
   /** The normalized URL, as shown in errors and in `client.inspect()`. */

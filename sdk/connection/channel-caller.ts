@@ -2,7 +2,7 @@
 // because the clients above it add half to the CPU time of a call. Tracers also wrap those clients, and have no public way
 // for a library to suppress the spans of its periodic calls.
 import { Metadata, type StatusObject } from "@grpc/grpc-js";
-import type { Clock } from "../clock.ts";
+import type { Clock } from "../../lib/time/clock.ts";
 import type { PendingCall } from "../internal/transport.ts";
 import type { Dialed } from "./dialer.ts";
 import { type CallFailure, classifyStatus, grpcStatus, LocalFailure } from "./grpc-status.ts";

@@ -1,8 +1,8 @@
 // The settings of a connection, derived from the client's options.
 
 import type { ClientMiddleware } from "nice-grpc-common";
-import type { Clock } from "../clock.ts";
-import type { Random } from "../internal/random.ts";
+import type { Random } from "../../lib/random.ts";
+import type { Clock } from "../../lib/time/clock.ts";
 import type { Dial } from "../internal/transport.ts";
 import type { WarningSource } from "../internal/warn.ts";
 import type { ChannelOptions, TlsSource } from "../options.ts";

@@ -1,10 +1,10 @@
 // One gRPC connection to one member: its calls, their timeouts, and shutdown. It never reconnects or retries.
 // Each failure states how far the call got, which decides whether a higher layer may retry it.
 
-import type { Clock } from "../clock.ts";
-import { type CancelSignal, onAbort } from "../internal/abort.ts";
-import { bindContext } from "../internal/bind-context.ts";
-import { TransientMap } from "../internal/transient-map.ts";
+import { type CancelSignal, onAbort } from "../../lib/async/abort.ts";
+import { bindContext } from "../../lib/async/bind-context.ts";
+import { TransientMap } from "../../lib/collections/transient-map.ts";
+import type { Clock } from "../../lib/time/clock.ts";
 import type { PendingCall, Transport, UnaryRequest } from "../internal/transport.ts";
 import { Activity } from "./activity.ts";
 import type { Address } from "./address.ts";

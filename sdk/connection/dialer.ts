@@ -18,10 +18,10 @@ import {
   experimental,
   Metadata,
 } from "@grpc/grpc-js";
-import { onAbort } from "../internal/abort.ts";
-import { maxTimerMs, nextIoTurn } from "../internal/clock.ts";
-import { withLookupHints } from "../internal/own-address.ts";
-import { serverNameOptions } from "../internal/server-name.ts";
+import { onAbort } from "../../lib/async/abort.ts";
+import { withLookupHints } from "../../lib/net/own-address.ts";
+import { serverNameOptions } from "../../lib/net/server-name.ts";
+import { maxTimerMs, nextIoTurn } from "../../lib/time/timers.ts";
 import type { TlsOptions } from "../options.ts";
 import type { Address, HttpProxy } from "./address.ts";
 import { explainConnectFailure, explainGoaway, parseConnectError } from "./connect-failure.ts";

@@ -1,11 +1,11 @@
 // The endpoints of a client. It gives each call a connection, and after every event it carries out what choose-member.ts
 // decides. It does not retry calls.
 
-import type { Clock, Timer } from "../clock.ts";
+import type { CancelSignal } from "../../lib/async/abort.ts";
+import { Waiters } from "../../lib/async/waiters.ts";
+import type { Clock, Timer } from "../../lib/time/clock.ts";
 import { InvalidArgumentError, type StoreMismatchError } from "../errors.ts";
-import type { CancelSignal } from "../internal/abort.ts";
 import { runDetached } from "../internal/async-context.ts";
-import { Waiters } from "../internal/waiters.ts";
 import type { LoadBalancingPolicy } from "../options.ts";
 import { type Address, parseAddress } from "./address.ts";
 import { type Choice, chooseMember, isRoundOver, type Situation, trialReason } from "./choose-member.ts";

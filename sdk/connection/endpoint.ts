@@ -1,9 +1,9 @@
 // One endpoint: its address, its connection and its backoff. It records facts, and choose-member.ts decides.
 
+import { onAbort } from "../../lib/async/abort.ts";
+import { backoffMs } from "../../lib/time/backoff.ts";
 import { connectionChannel } from "../diagnostics.ts";
 import { StoreMismatchError } from "../errors.ts";
-import { onAbort } from "../internal/abort.ts";
-import { backoffMs } from "../internal/backoff.ts";
 import type { Address } from "./address.ts";
 import type { EndpointFacts, Turn } from "./choose-member.ts";
 import { Connection } from "./connection.ts";

@@ -2,9 +2,9 @@
 // its gets began and is linearizable, so they are too. Timeouts, signals, retries and diagnostics lie above the transport,
 // and so remain those of each call.
 import { isDeepStrictEqual } from "node:util";
+import type { Deferred } from "../../lib/async/abort.ts";
+import type { Clock } from "../../lib/time/clock.ts";
 import { RangeRequest, RangeResponse, TxnRequest, TxnResponse } from "../../proto/gen/etcdserverpb/rpc.ts";
-import type { Clock } from "../clock.ts";
-import type { Deferred } from "../internal/abort.ts";
 import type { PendingCall, UnaryRequest } from "../internal/transport.ts";
 import { CallFailure, grpcStatus, ProxyFailure } from "./grpc-status.ts";
 

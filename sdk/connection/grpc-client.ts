@@ -9,10 +9,10 @@ import {
   ClientError as GrpcError,
   Metadata as GrpcMetadata,
 } from "nice-grpc-common";
-import { type Clock } from "../clock.ts";
-import { onAbort, raceAbort } from "../internal/abort.ts";
-import { bindContext } from "../internal/bind-context.ts";
-import { nextIoTurn } from "../internal/clock.ts";
+import { onAbort, raceAbort } from "../../lib/async/abort.ts";
+import { bindContext } from "../../lib/async/bind-context.ts";
+import { type Clock } from "../../lib/time/clock.ts";
+import { nextIoTurn } from "../../lib/time/timers.ts";
 import {
   ackDelayShare,
   type Connect,

@@ -1,9 +1,9 @@
 // Hedged attempts. Behind a load balancer, each connection or request may reach a different member. One that reaches a
 // hung member gets no response and no error, whereas the next may succeed at once.
 
-import { type Clock } from "../clock.ts";
-import { onAbort } from "../internal/abort.ts";
-import { sleep } from "../internal/clock.ts";
+import { onAbort } from "../../lib/async/abort.ts";
+import { type Clock } from "../../lib/time/clock.ts";
+import { sleep } from "../../lib/time/timers.ts";
 
 export interface HedgeOptions<T> {
   readonly clock: Clock;

@@ -1,10 +1,10 @@
 // Finds out whether the member on a connection responds, and whether it has a leader. A half-open connection reports no
 // error, and a partitioned member keeps its connections alive, so both take health checks.
 
-import { type Clock, type Timer } from "../clock.ts";
-import type { CancelSignal } from "../internal/abort.ts";
+import type { CancelSignal } from "../../lib/async/abort.ts";
+import { type Clock, type Timer } from "../../lib/time/clock.ts";
+import { nextTurn, repeat, sleep, waitAtMost } from "../../lib/time/timers.ts";
 import { runDetached } from "../internal/async-context.ts";
-import { nextTurn, repeat, sleep, waitAtMost } from "../internal/clock.ts";
 import { ackDelayShare, type Headers, type PendingCall, type UnaryRequest } from "../internal/transport.ts";
 import type { Activity } from "./activity.ts";
 import type { ConnectionOptions } from "./connection-options.ts";

@@ -1,5 +1,5 @@
 // Opens the transport of a connection, within the connect timeout.
-import { type CancelSignal, onAbort } from "../internal/abort.ts";
+import { type CancelSignal, onAbort } from "../../lib/async/abort.ts";
 import type { Connect, Transport } from "../internal/transport.ts";
 import type { Address } from "./address.ts";
 import type { ConnectionOptions } from "./connection-options.ts";

@@ -1,6 +1,6 @@
 // Detects that an HTTP/2 proxy has no member. Such a proxy keeps the connection open and fails each call itself, which makes
 // the outcome of a write unknown. Queued calls are therefore held back, and returned to their callers as unsent.
-import type { Clock } from "../clock.ts";
+import type { Clock } from "../../lib/time/clock.ts";
 import type { CallQueue } from "./call-queue.ts";
 import { type CallFailure, ProxyFailure } from "./grpc-status.ts";
 

@@ -1,5 +1,5 @@
 // Adapts a nice-grpc stream, which is an async iterable in each direction, to callbacks.
-import { createDeferred, type Deferred } from "../internal/abort.ts";
+import { createDeferred, type Deferred } from "../../lib/async/abort.ts";
 import type { PendingCall, Transport, UnaryRequest } from "../internal/transport.ts";
 import { type CallFailure, streamEnded } from "./grpc-status.ts";
 

@@ -4,10 +4,10 @@
 import { createPrivateKey, X509Certificate } from "node:crypto";
 import { readFile } from "node:fs/promises";
 import { createSecureContext, type SecureContextOptions } from "node:tls";
+import { decodePem } from "../../lib/net/pem.ts";
 import { InvalidArgumentError } from "../errors.ts";
 import { sharedState } from "../internal/copies.ts";
 import { checkOptions } from "../internal/options.ts";
-import { decodePem } from "../internal/pem.ts";
 import { type WarningSource, warn } from "../internal/warn.ts";
 import type { TlsOptions, TlsSource } from "../options.ts";
 

@@ -3,12 +3,12 @@
 // A member without a leader may be partitioned from its peers, but it also may be in an election, or the whole cluster may
 // have lost its quorum. Its connection therefore stays in use until another has shown a leader that this member does not know.
 
-import { type Clock } from "../clock.ts";
-import type { CancelSignal } from "../internal/abort.ts";
-import { backoffMs } from "../internal/backoff.ts";
-import { waitAtMost } from "../internal/clock.ts";
-import type { Random } from "../internal/random.ts";
-import { Waiters } from "../internal/waiters.ts";
+import type { CancelSignal } from "../../lib/async/abort.ts";
+import { Waiters } from "../../lib/async/waiters.ts";
+import type { Random } from "../../lib/random.ts";
+import { backoffMs } from "../../lib/time/backoff.ts";
+import { type Clock } from "../../lib/time/clock.ts";
+import { waitAtMost } from "../../lib/time/timers.ts";
 import type { TrialReason } from "./choose-member.ts";
 import type { Connection } from "./connection.ts";
 import type { Endpoint } from "./endpoint.ts";

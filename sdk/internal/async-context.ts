@@ -3,7 +3,7 @@
 
 import type { AsyncLocalStorage } from "node:async_hooks";
 import { EventEmitter } from "node:events";
-import { bindContext } from "./bind-context.ts";
+import { bindContext } from "../../lib/async/bind-context.ts";
 import { sharedState } from "./copies.ts";
 
 /** Marks the work of {@link runDetached}. Only `traceSpans` creates the storage, which slows down promises before Node.js 24. */

@@ -1,7 +1,7 @@
 // The locks and queue items that the application uses without a callback. Nothing shows which code runs under them, so
 // the shutdown of a service waits until the application has given them up.
 
-import { TransientMap } from "./transient-map.ts";
+import { TransientMap } from "../../lib/collections/transient-map.ts";
 
 export interface Hold {
   /** For messages, such as `lock locks/report`. */

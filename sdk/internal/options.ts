@@ -1,10 +1,10 @@
 // Run-time validation of option names, for the SDK and the recipes. In JavaScript a misspelled option would otherwise be
 // ignored silently: the call would run without its timeout, or without credentials.
 
+import type { CancelSignal } from "../../lib/async/abort.ts";
 import { toMs } from "../duration.ts";
 import { InvalidArgumentError } from "../errors.ts";
 import type { CallOptions } from "../options.ts";
-import type { CancelSignal } from "./abort.ts";
 
 /** Names that users are likely to try (from etcd, the etcd3 package or gRPC), mapped to the names they may mean. */
 const synonyms = new Map<string, readonly string[]>(

@@ -1,11 +1,11 @@
 // The only way in which the SDK and the recipes report a problem that no caller receives as an error.
 
 import type { EventEmitter } from "node:events";
-import type { Clock } from "../clock.ts";
+import { safeEmit } from "../../lib/async/safe-emit.ts";
+import { escapeControls } from "../../lib/text/escape-controls.ts";
+import type { Clock } from "../../lib/time/clock.ts";
 import { bigintsToStrings, InvalidArgumentError, QuorateError } from "../errors.ts";
 import type { Logger } from "../logger.ts";
-import { escapeControls } from "./escape-controls.ts";
-import { safeEmit } from "./safe-emit.ts";
 
 /** The `name` of a process warning, and the field `warning` of a log entry. docs/guide/logging.md lists them. */
 type WarningType = `Quorate${string}Warning`;

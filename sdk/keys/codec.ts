@@ -1,8 +1,8 @@
 // Codecs convert between stored bytes and application values.
 
+import { isPromiseLike } from "../../lib/async/maybe-promise.ts";
+import { checkJsonDepth } from "../../lib/text/json-fields.ts";
 import { CodecError } from "../errors.ts";
-import { checkJsonDepth } from "../internal/json-fields.ts";
-import { isPromiseLike } from "../internal/maybe-promise.ts";
 import { encodeText } from "./keys.ts";
 import { stringifyLossless } from "./lossless-json.ts";
 

@@ -1,7 +1,8 @@
 // The public types of stored keys, and their conversion from protobuf messages.
+
+import { isPromiseLike, mapMaybe } from "../../lib/async/maybe-promise.ts";
 import type { ResponseHeader } from "../../proto/gen/etcdserverpb/rpc.ts";
 import type { KeyValue as WireKeyValue } from "../../proto/gen/mvccpb/kv.ts";
-import { isPromiseLike, mapMaybe } from "../internal/maybe-promise.ts";
 import { type Codec, decodeValue } from "./codec.ts";
 import { keyText } from "./keys.ts";
 

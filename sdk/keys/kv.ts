@@ -1,12 +1,12 @@
 // The KV service: reading and writing keys.
 
+import { backoffMs } from "../../lib/time/backoff.ts";
+import { sleep } from "../../lib/time/timers.ts";
 import { kvMethods } from "../call/methods.ts";
 import { abortError } from "../call/server-errors.ts";
 import type { UnaryInvoker } from "../call/unary-invoker.ts";
 import { timeoutMsOf } from "../call/unary-invoker.ts";
 import { CompactedError, InvalidArgumentError, QuorateError, TimeoutError } from "../errors.ts";
-import { backoffMs } from "../internal/backoff.ts";
-import { sleep } from "../internal/clock.ts";
 import { checkCallOptions, checkOptions } from "../internal/options.ts";
 import type { CallOptions, RetryOptions } from "../options.ts";
 import { type Codec, encodeForWrite, stringCodec, type WithCodec } from "./codec.ts";

@@ -1,5 +1,6 @@
 // Operations on keys, shared by `kv` and transactions. Each builds its request and decodes its response.
 
+import { mapMaybe } from "../../lib/async/maybe-promise.ts";
 import {
   type DeleteRangeRequest,
   type PutRequest,
@@ -12,7 +13,6 @@ import {
 import type { KeyValue as WireKeyValue } from "../../proto/gen/mvccpb/kv.ts";
 import { InvalidArgumentError, QuorateError } from "../errors.ts";
 import { brand } from "../internal/copies.ts";
-import { mapMaybe } from "../internal/maybe-promise.ts";
 import { checkOptions } from "../internal/options.ts";
 import { type Codec, encodeForWrite, stringCodec, type WithCodec } from "./codec.ts";
 import { type Header, type KeyInfo, type KeyValue, toKeyInfo, toKeyValue, toKeyValues } from "./key-value.ts";

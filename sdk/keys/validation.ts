@@ -1,11 +1,11 @@
 // A value is encoded when it is passed, but an asynchronous schema judges it only later. Its write waits for that.
 
+import type { CancelSignal } from "../../lib/async/abort.ts";
+import { type Clock } from "../../lib/time/clock.ts";
+import { keepAliveDuring, waitAtMost } from "../../lib/time/timers.ts";
 import { abortError } from "../call/server-errors.ts";
 import { timeoutMsOf } from "../call/unary-invoker.ts";
-import { type Clock } from "../clock.ts";
 import { TimeoutError } from "../errors.ts";
-import type { CancelSignal } from "../internal/abort.ts";
-import { keepAliveDuring, waitAtMost } from "../internal/clock.ts";
 import type { CallOptions } from "../options.ts";
 
 /**

@@ -11,20 +11,20 @@
 // To scale to thousands of leases, they share one timer and each response touches only its own lease. All leases are
 // visited only when a stream opens or fails, or the wall clock jumps.
 
+import { Heap } from "../../lib/collections/heap.ts";
+import { backoffMs } from "../../lib/time/backoff.ts";
+import { type Clock, type Timer } from "../../lib/time/clock.ts";
+import { sleep } from "../../lib/time/timers.ts";
 import { LeaseKeepAliveRequest, LeaseKeepAliveResponse } from "../../proto/gen/etcdserverpb/rpc.ts";
 import { leaseMethods } from "../call/methods.ts";
 import { isTokenRejected, isTransient } from "../call/server-errors.ts";
 import type { UnaryInvoker } from "../call/unary-invoker.ts";
-import { type Clock, type Timer } from "../clock.ts";
 import type { Ready } from "../connection/endpoint-pool.ts";
 import { CallFailure, grpcStatus, streamEnded } from "../connection/grpc-status.ts";
 import type { StreamCall } from "../connection/stream-call.ts";
 import { leaseChannel } from "../diagnostics.ts";
 import { QuorateError, StoreMismatchError } from "../errors.ts";
 import { runDetached } from "../internal/async-context.ts";
-import { backoffMs } from "../internal/backoff.ts";
-import { sleep } from "../internal/clock.ts";
-import { Heap } from "../internal/heap.ts";
 import { throttle, type Warn } from "../internal/warn.ts";
 import type { Logger } from "../logger.ts";
 import type { LeaseHandle } from "./lease-handle.ts";

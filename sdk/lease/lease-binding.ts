@@ -6,17 +6,18 @@
 //
 // The stream is kept with the socket, because its end shows whether the grace period may be running: a status from the member
 // proves that the binding has ended without effect, and anything else may look like a crash to the member.
+
+import { createDeferred, type Deferred, onAbort } from "../../lib/async/abort.ts";
+import { backoffMs } from "../../lib/time/backoff.ts";
+import { type Timer } from "../../lib/time/clock.ts";
+import { sleep } from "../../lib/time/timers.ts";
 import { BindRequest, BindResponse } from "../../proto/gen/quoratepb/binding.ts";
 import { bindMethod } from "../call/methods.ts";
 import { isTokenRejected, isTransient, toClientError } from "../call/server-errors.ts";
 import type { UnaryInvoker } from "../call/unary-invoker.ts";
-import { type Timer } from "../clock.ts";
 import type { Ready } from "../connection/endpoint-pool.ts";
 import { CallFailure, grpcStatus, streamEnded } from "../connection/grpc-status.ts";
 import { QuorateError, StoreMismatchError } from "../errors.ts";
-import { createDeferred, type Deferred, onAbort } from "../internal/abort.ts";
-import { backoffMs } from "../internal/backoff.ts";
-import { sleep } from "../internal/clock.ts";
 import type { Warn } from "../internal/warn.ts";
 import { formatLeaseId, type LeaseHandle } from "./lease-handle.ts";
 

@@ -2,10 +2,10 @@
 // margin, on the monotonic clock. The server counts from the later receive time, so a holder that stops at this
 // deadline stops before the lease expires. After a reset of a bound lease's connection, the grace period also limits it.
 
-import type { Clock } from "../clock.ts";
+import type { CancelSignal } from "../../lib/async/abort.ts";
+import type { Clock } from "../../lib/time/clock.ts";
 import { leaseChannel } from "../diagnostics.ts";
 import { LeaseLostError, type SessionLostReason } from "../errors.ts";
-import type { CancelSignal } from "../internal/abort.ts";
 import { ContextEmitter } from "../internal/async-context.ts";
 import type { CallOptions } from "../options.ts";
 import { createDeadlineSignal, type DeadlineSignal } from "./deadline-signal.ts";

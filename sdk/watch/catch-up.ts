@@ -2,7 +2,7 @@
 //
 // A probe yields a checkpoint: every write before a certain time has at most a certain revision. A watch that has received
 // that revision was current at that time. Events alone prove nothing, because they may have been in a buffer for long.
-import type { Instant } from "../internal/instant.ts";
+import type { Instant } from "../../lib/time/instant.ts";
 
 /** The progress of one watch on the stream. */
 export interface Position {

@@ -1,9 +1,10 @@
 // A local cache of a key range, kept up to date by a watch.
+
+import { safeEmit } from "../../lib/async/safe-emit.ts";
+import { keepAliveDuring } from "../../lib/time/timers.ts";
 import { closedError } from "../call/server-errors.ts";
 import type { CodecError, QuorateError } from "../errors.ts";
 import { ContextEmitter } from "../internal/async-context.ts";
-import { keepAliveDuring } from "../internal/clock.ts";
-import { safeEmit } from "../internal/safe-emit.ts";
 import type { KeyValue } from "../keys/key-value.ts";
 import { RangeMirror } from "./range-mirror.ts";
 import type { Watch } from "./watch.ts";

@@ -2,8 +2,8 @@
 //
 // Staleness is computed from the age of that evidence whenever it is read. It therefore needs no timer or callback to have
 // run, and is correct in the first statement after a process was paused.
-import type { Clock } from "../clock.ts";
-import { ageMsOf, type Instant, instantOf, laterOf } from "../internal/instant.ts";
+import type { Clock } from "../../lib/time/clock.ts";
+import { ageMsOf, type Instant, instantOf, laterOf } from "../../lib/time/instant.ts";
 
 /** A shorter interruption is a reconnect or a leader change, which no lease notices. */
 const minOutageMs = 1000;

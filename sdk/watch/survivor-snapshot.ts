@@ -1,7 +1,8 @@
 // Lists a range on a member without a leader, so that a process can start while the cluster has no quorum.
+
+import { sleep } from "../../lib/time/timers.ts";
 import type { UnaryInvoker } from "../call/unary-invoker.ts";
 import type { QuorateError } from "../errors.ts";
-import { sleep } from "../internal/clock.ts";
 import type { Codec } from "../keys/codec.ts";
 import type { KeyOrRange } from "../keys/keys.ts";
 import type { OpContext } from "../keys/op.ts";

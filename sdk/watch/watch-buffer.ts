@@ -1,6 +1,7 @@
 // Buffers the batches that a watch has received but not yet delivered. watch.ts handles overflow.
+
+import type { Instant } from "../../lib/time/instant.ts";
 import { type Event, Event_EventType } from "../../proto/gen/mvccpb/kv.ts";
-import type { Instant } from "../internal/instant.ts";
 import type { Header } from "../keys/key-value.ts";
 import { keyIdentity } from "../keys/keys.ts";
 

@@ -1,9 +1,10 @@
 // The public types of watch events, and their conversion from protobuf messages.
+
+import { isPromiseLike, mapMaybe } from "../../lib/async/maybe-promise.ts";
+import type { Clock } from "../../lib/time/clock.ts";
+import { mapInSlices } from "../../lib/time/time-slice.ts";
 import { type Event, Event_EventType, type KeyValue as WireKeyValue } from "../../proto/gen/mvccpb/kv.ts";
-import type { Clock } from "../clock.ts";
 import { CodecError } from "../errors.ts";
-import { isPromiseLike, mapMaybe } from "../internal/maybe-promise.ts";
-import { mapInSlices } from "../internal/time-slice.ts";
 import { bytesCodec, type Codec } from "../keys/codec.ts";
 import { type Header, type KeyValue, type ReadContext, toKeyInfo, toKeyValue } from "../keys/key-value.ts";
 import type { RawBatch } from "./watch-buffer.ts";

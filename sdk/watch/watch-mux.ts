@@ -1,19 +1,20 @@
 // Multiplexes all watches of a client on one gRPC stream. If the stream fails or its member is unavailable, it opens a
 // new one and recreates each watch at its next revision.
+
+import { backoffMs } from "../../lib/time/backoff.ts";
+import { type Timer } from "../../lib/time/clock.ts";
+import { repeat, sleep } from "../../lib/time/timers.ts";
 import { RangeRequest, RangeResponse, WatchResponse } from "../../proto/gen/etcdserverpb/rpc.ts";
 import { kvMethods, watchMethod } from "../call/methods.ts";
 import { permissionsOfWatch } from "../call/required-permissions.ts";
 import { isTokenRejected, isTransient, toClientError } from "../call/server-errors.ts";
 import type { UnaryInvoker } from "../call/unary-invoker.ts";
-import { type Timer } from "../clock.ts";
 import type { Endpoint } from "../connection/endpoint.ts";
 import type { Ready } from "../connection/endpoint-pool.ts";
 import { CallFailure, grpcStatus, streamEnded } from "../connection/grpc-status.ts";
 import type { StreamCall } from "../connection/stream-call.ts";
 import { QuorateError, StoreMismatchError } from "../errors.ts";
 import { runDetached } from "../internal/async-context.ts";
-import { backoffMs } from "../internal/backoff.ts";
-import { repeat, sleep } from "../internal/clock.ts";
 import type { Logger } from "../logger.ts";
 import { ListingLimiter } from "./listing-limiter.ts";
 import { type LivenessTimes, type StreamActivity, StreamLiveness } from "./stream-liveness.ts";

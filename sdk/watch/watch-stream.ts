@@ -1,10 +1,11 @@
 // One gRPC watch stream: it paces create requests, matches responses to watches, and probes the member.
+
+import type { Clock } from "../../lib/time/clock.ts";
+import { ageMsOf, type Instant, instantOf } from "../../lib/time/instant.ts";
 import { type WatchCreateRequest, WatchRequest, type WatchResponse } from "../../proto/gen/etcdserverpb/rpc.ts";
 import type { Event } from "../../proto/gen/mvccpb/kv.ts";
-import type { Clock } from "../clock.ts";
 import type { StreamCall } from "../connection/stream-call.ts";
 import type { QuorateError } from "../errors.ts";
-import { ageMsOf, type Instant, instantOf } from "../internal/instant.ts";
 import { type Header, toHeader } from "../keys/key-value.ts";
 import { CatchUp, type Position } from "./catch-up.ts";
 import { confirmsLeader, forwardedProbeRequest, lagMsOf, probeRequest, watchesBehindOf } from "./stream-liveness.ts";

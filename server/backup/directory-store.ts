@@ -2,7 +2,7 @@
 import { createReadStream } from "node:fs";
 import { mkdir, readdir, rm, stat, writeFile } from "node:fs/promises";
 import { join, resolve } from "node:path";
-import { fsyncParents, parentsToSync, renameAsync, systemDisk } from "../lib/system/system-disk.ts";
+import { fsyncParents, parentsToSync, renameAsync, systemDisk } from "../../lib/files/system-disk.ts";
 import { type ByteRange, type Chunks, type ObjectStore, partSuffix, type Verify } from "./object-store.ts";
 
 export class DirectoryStore implements ObjectStore {

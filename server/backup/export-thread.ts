@@ -1,9 +1,9 @@
 // The main-thread client of export-worker.ts. Responses arrive in request order.
 
 import type { Worker } from "node:worker_threads";
+import { CodedError } from "../../lib/coded-error.ts";
+import { startThread } from "../../lib/process/system-thread.ts";
 import type { TableDump } from "../core/storage/backend.ts";
-import { CodedError } from "../lib/coded-error.ts";
-import { startThread } from "../lib/system/system-thread.ts";
 import type { ExportFailure, ExportRequest, ExportResponse, ExportWorkerData } from "./export-worker.ts";
 
 type ResponseOf<Kind extends ExportResponse["kind"]> = Extract<ExportResponse, { readonly kind: Kind }>;

@@ -2,12 +2,12 @@
 // error handling are up to the caller (export-thread.ts).
 import { createHash } from "node:crypto";
 import { parentPort, workerData } from "node:worker_threads";
+import { assert } from "../../lib/assert.ts";
+import { lowerThreadPriority } from "../../lib/process/system-thread.ts";
 import { CorruptRecordError } from "../core/state/errors.ts";
 import { type DumpPages, StorageError } from "../core/storage/backend.ts";
 import { BatchEncoder } from "../core/storage/batch-codec.ts";
 import { LmdbDump } from "../core/storage/lmdb-dump.ts";
-import { assert } from "../lib/assert.ts";
-import { lowerThreadPriority } from "../lib/system/system-thread.ts";
 import { BboltWriter } from "./bbolt/file-writer.ts";
 import { BucketHasher } from "./bbolt/hashes.ts";
 import { SnapshotExporter } from "./snapshot-export.ts";

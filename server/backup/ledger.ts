@@ -2,8 +2,8 @@
 // See "Cluster identity" in DESIGN.md.
 
 import { createHash } from "node:crypto";
+import type { Logger } from "../../lib/log/logger.ts";
 import { historyIdIn, lineageOf } from "../core/state/cluster/lineage.ts";
-import type { Logger } from "../lib/logger.ts";
 import { type BackupInfo, formatIdentity, type StoredBackup } from "./location.ts";
 
 export interface BackupLedgerOptions {

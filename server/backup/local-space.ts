@@ -1,10 +1,10 @@
 // Keeps the default backups, which are on the data volume, out of the space that the store needs.
 // See "Default backups" in DESIGN.md.
 import { existsSync } from "node:fs";
-import type { Clock } from "../../sdk/clock.ts";
-import { goSize } from "../lib/go-text.ts";
-import type { Logger } from "../lib/logger.ts";
-import { sleep } from "../lib/sleep.ts";
+import type { Logger } from "../../lib/log/logger.ts";
+import { goSize } from "../../lib/text/go-text.ts";
+import type { Clock } from "../../lib/time/clock.ts";
+import { sleep } from "../../lib/time/sleep.ts";
 import { groupByCluster } from "./clusters.ts";
 import type { BackupLocation, StoredBackup } from "./location.ts";
 

@@ -2,7 +2,7 @@
 import { mkdtempSync, rmSync, statSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { goDuration } from "../lib/go-text.ts";
+import { goDuration } from "../../lib/text/go-text.ts";
 import { describeClusters, groupByCluster } from "./clusters.ts";
 import {
   BackupLocationError,

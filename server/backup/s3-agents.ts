@@ -7,8 +7,8 @@ import { BlockList, isIP, isIPv6 } from "node:net";
 import { Agent, type AgentConnectOpts } from "agent-base";
 import { HttpProxyAgent } from "http-proxy-agent";
 import { HttpsProxyAgent } from "https-proxy-agent";
-import { familyOf } from "../../sdk/internal/loopback.ts";
-import { decodePem } from "../../sdk/internal/pem.ts";
+import { familyOf } from "../../lib/net/loopback.ts";
+import { decodePem } from "../../lib/net/pem.ts";
 
 /**
  * An unusable variable fails only the requests that need it: it may be meant for other programs, and a member must start

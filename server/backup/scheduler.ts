@@ -1,9 +1,10 @@
 // Saves one verified backup per period and prunes old ones. The leader does so for the cluster, and any other member
 // if its location does not get the leader's backups. See "Scheduled backups" in DESIGN.md.
-import type { Clock } from "../../sdk/clock.ts";
-import type { Logger } from "../lib/logger.ts";
-import type { Metrics } from "../lib/metrics/metrics.ts";
-import { sleep } from "../lib/sleep.ts";
+
+import type { Logger } from "../../lib/log/logger.ts";
+import type { Metrics } from "../../lib/metrics.ts";
+import type { Clock } from "../../lib/time/clock.ts";
+import { sleep } from "../../lib/time/sleep.ts";
 import { type BackupLedger, isSame, type Upload } from "./ledger.ts";
 import type { LocalSpace } from "./local-space.ts";
 import {

@@ -11,6 +11,8 @@
 // etcd's membership buckets stay empty, because a restore creates a new cluster. Version fields are omitted too, so that etcd 3.5 and
 // all later versions accept the file.
 
+import { type ByteString, byteStringFrom } from "../../lib/bytes/byte-string.ts";
+import { readUint32, readUint48 } from "../../lib/bytes/wire-get.ts";
 import { decodeCheckedRow } from "../core/state/checked-row.ts";
 import { lineageOf } from "../core/state/cluster/lineage.ts";
 import { decodeMember } from "../core/state/cluster/member-codec.ts";
@@ -29,8 +31,6 @@ import { revisionLogPrefix } from "../core/state/mvcc/revision-log.ts";
 import { decodeQuotaRow, isQuotaRow } from "../core/state/quota/quota-table.ts";
 import { changeHeadBytes, keyLengthAt, valueLengthAt } from "../core/storage/batch-codec.ts";
 import { type TableName, tableNames } from "../core/storage/tables.ts";
-import { type ByteString, byteStringFrom } from "../lib/byte-string.ts";
-import { readUint32, readUint48 } from "../lib/wire/wire-get.ts";
 import type { BucketsWriter, BucketWriter } from "./bbolt/file-writer.ts";
 import {
   bucketNames,

@@ -4,12 +4,12 @@
 //     quorateQuotas        "quota/" and the prefix    -> the limits, as JSON
 //     quorateLeaseOwners   lease ID, as in `lease`    -> user name
 
+import { type ByteString, byteStringFrom, bytesOf } from "../../lib/bytes/byte-string.ts";
 import { SettingsTable } from "../core/state/cluster/settings-table.ts";
 import type { MvccStore } from "../core/state/mvcc/mvcc-store.ts";
 import { type Quota, QuotaTable } from "../core/state/quota/quota-table.ts";
 import { WorkBudget } from "../core/state/work-budget.ts";
 import type { Backend } from "../core/storage/backend.ts";
-import { type ByteString, byteStringFrom, bytesOf } from "../lib/byte-string.ts";
 import { type BboltReader, CorruptFileError, type FileRow } from "./bbolt/file-reader.ts";
 import type { BucketsWriter } from "./bbolt/file-writer.ts";
 

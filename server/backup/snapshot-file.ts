@@ -1,8 +1,8 @@
 // Verifies the integrity of a snapshot file and locates corruption.
 
 import { createHash } from "node:crypto";
-import type { Clock } from "../../sdk/clock.ts";
-import { nextTurn } from "../../sdk/internal/clock.ts";
+import type { Clock } from "../../lib/time/clock.ts";
+import { nextTurn } from "../../lib/time/timers.ts";
 import { BboltReader, CorruptFileError, type ReadableFile } from "./bbolt/file-reader.ts";
 
 export const digestBytes = 32;

@@ -1,7 +1,9 @@
 // Imports a snapshot written by Quorate or etcd into an empty store. See snapshot-export.ts for the mapping.
 
-import type { Clock } from "../../sdk/clock.ts";
-import { nextTurn } from "../../sdk/internal/clock.ts";
+import { assert } from "../../lib/assert.ts";
+import { byteStringFrom } from "../../lib/bytes/byte-string.ts";
+import type { Clock } from "../../lib/time/clock.ts";
+import { nextTurn } from "../../lib/time/timers.ts";
 import { AuthStore } from "../core/state/auth/auth-store.ts";
 import { decodeRole, decodeUser, textOfName } from "../core/state/auth/user-role-codec.ts";
 import { recoverySetting, SettingsTable } from "../core/state/cluster/settings-table.ts";
@@ -14,8 +16,6 @@ import { decodeKeyValue, type KeyValue } from "../core/state/mvcc/key-value.ts";
 import { MvccStore } from "../core/state/mvcc/mvcc-store.ts";
 import { initialRevision, type Revision } from "../core/state/mvcc/revision.ts";
 import type { Backend } from "../core/storage/backend.ts";
-import { assert } from "../lib/assert.ts";
-import { byteStringFrom } from "../lib/byte-string.ts";
 import { type BboltReader, CorruptFileError, type FileRow } from "./bbolt/file-reader.ts";
 import { type ChangeKey, compactRevisionOf, decodeChangeKey, decodeLease, decodeNumber } from "./bbolt/rows.ts";
 import { importQuotas, importSettings, readLeaseOwners } from "./snapshot-extensions.ts";

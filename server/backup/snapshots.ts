@@ -2,15 +2,15 @@
 // a slow client the rest is spooled to a file (lib/spool.ts), because the view prevents LMDB from reusing pages.
 import { randomUUID } from "node:crypto";
 import { join } from "node:path";
-import type { Clock, Timer } from "../../sdk/clock.ts";
+import { systemDisk } from "../../lib/files/system-disk.ts";
+import type { Logger } from "../../lib/log/logger.ts";
+import type { Clock, Timer } from "../../lib/time/clock.ts";
 import { ReplicaError } from "../core/replica/errors.ts";
 import { StateError } from "../core/state/errors.ts";
 import { StorageError, type TableDump } from "../core/storage/backend.ts";
 import type { TableName } from "../core/storage/tables.ts";
 import { AbortError } from "../lib/abort.ts";
-import type { Logger } from "../lib/logger.ts";
 import { Spool } from "../lib/spool.ts";
-import { systemDisk } from "../lib/system/system-disk.ts";
 import { ExportError, ExportThread } from "./export-thread.ts";
 import type { ExportWorkerData } from "./export-worker.ts";
 import { exportedTables } from "./snapshot-export.ts";

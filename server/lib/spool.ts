@@ -2,9 +2,9 @@
 // slow. At first the reader gets the chunks directly, with backpressure. After a delay the rest of the source is
 // drained into a temporary file, from which the reader continues. Without disk space, backpressure stays in effect.
 
-import type { Clock, Timer } from "../../sdk/clock.ts";
-import { nextTurn } from "../../sdk/internal/clock.ts";
-import { type Disk, type DiskFile, isNoSpaceError } from "./disk.ts";
+import { type Disk, type DiskFile, isNoSpaceError } from "../../lib/files/disk.ts";
+import type { Clock, Timer } from "../../lib/time/clock.ts";
+import { nextTurn } from "../../lib/time/timers.ts";
 
 export interface SpoolSource {
   /** Each chunk must stay valid until the next is requested. */

@@ -1,11 +1,11 @@
 import { randomBytes } from "node:crypto";
+import type { Logger } from "../../lib/log/logger.ts";
+import type { Random } from "../../lib/seeded-random.ts";
 import type { MemberConfig } from "../config.ts";
 import type { Replica } from "../core/replica/replica.ts";
 import type { Transport } from "../core/replica/transport.ts";
 import type { Backend } from "../core/storage/backend.ts";
-import type { Logger } from "../lib/logger.ts";
 import type { PrometheusMetrics } from "../lib/metrics/prometheus-metrics.ts";
-import type { Random } from "../lib/random.ts";
 import type { PeerVerifier } from "../peers/peer-verifier.ts";
 import type { RejoinFile } from "./bootstrap/rejoin-file.ts";
 import type { DisposableStack } from "./disposable-stack.ts";

@@ -1,13 +1,13 @@
 // Injected dependencies of a member: clock, file system and storage engine. system-env.ts provides the real ones;
 // testing/ provides in-memory ones.
 
-import type { Clock } from "../../sdk/clock.ts";
+import type { Disk } from "../../lib/files/disk.ts";
+import type { Logger } from "../../lib/log/logger.ts";
+import type { Metrics } from "../../lib/metrics.ts";
+import type { Clock } from "../../lib/time/clock.ts";
 import type { MemberConfig } from "../config.ts";
 import type { TableStore } from "../core/storage/backend.ts";
 import type { WalOptions } from "../core/wal/wal.ts";
-import type { Disk } from "../lib/disk.ts";
-import type { Logger } from "../lib/logger.ts";
-import type { Metrics } from "../lib/metrics/metrics.ts";
 
 export interface Env {
   /** The member's clock. Timeouts shared with clients, such as call deadlines, always use the system clock. */

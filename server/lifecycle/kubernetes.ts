@@ -1,8 +1,9 @@
 // What a member does with --kubernetes-statefulset. It records the ID of its cluster in a ConfigMap, which no manifest
 // lists, so no deployment tool prunes it and it outlives the volumes. Only a restore replaces that ID. The member also
 // follows the size of the StatefulSet.
+
+import { sleep } from "../../lib/time/sleep.ts";
 import { ScaleDown } from "../core/replica/membership/scale-down.ts";
-import { sleep } from "../lib/sleep.ts";
 import { readConfigMap, readReplicas, setConfigMapKey } from "../lib/system/system-kubernetes.ts";
 import type { ClusterCore, MemberContext } from "./context.ts";
 import { type Identity, StartError } from "./datadir/identity.ts";

@@ -1,9 +1,9 @@
 // Connects pki/managed-pki.ts to a member: its configuration, data directory and rejoin file.
 import { join } from "node:path";
+import { type Disk, isNoSpaceError } from "../../lib/files/disk.ts";
 import { MemberTable } from "../core/state/cluster/member-table.ts";
 import { BufferedBackend } from "../core/storage/buffered-backend.ts";
 import { dataFiles } from "../lib/data-files.ts";
-import { type Disk, isNoSpaceError } from "../lib/disk.ts";
 import { hasDirectoryId, knownMemberIds } from "../peers/known-directories.ts";
 import { ManagedPki } from "../pki/managed-pki.ts";
 import { PkiSetupError } from "../pki/start-policy.ts";

@@ -1,7 +1,9 @@
 // Assembles automatic membership for a running member: the join handler, the autopilot and the rejoin file. server.ts
 // and the simulator both use it.
 
-import type { Clock } from "../../sdk/clock.ts";
+import type { Logger } from "../../lib/log/logger.ts";
+import type { Clock } from "../../lib/time/clock.ts";
+import { sleep } from "../../lib/time/sleep.ts";
 import type { MemberConfig } from "../config.ts";
 import { ReplicaError } from "../core/replica/errors.ts";
 import { Autopilot } from "../core/replica/membership/autopilot.ts";
@@ -9,8 +11,6 @@ import { JoinHandler, type JoinHandlerOptions } from "../core/replica/membership
 import type { NewMemberRequest, NewMemberResponse } from "../core/replica/membership/join-protocol.ts";
 import { RepairHandler } from "../core/replica/membership/repair-handler.ts";
 import { StateError } from "../core/state/errors.ts";
-import type { Logger } from "../lib/logger.ts";
-import { sleep } from "../lib/sleep.ts";
 import { removeCopyMarkers } from "./bootstrap/copy-marker.ts";
 import { bootstrapsSingleMember } from "./bootstrap/former-cluster.ts";
 import type { JoinConfig } from "./bootstrap/join.ts";

@@ -1,10 +1,10 @@
 // Replaces a member with managed certificates that has restarted at a new address. It never takes that address under its
 // old ID, because it may be a copy of a member that still votes. It keeps its data until a leader allows the replacement.
 
+import { sleep } from "../../lib/time/sleep.ts";
 import { areSameUrls } from "../core/replica/membership/peer-urls.ts";
 import { bytesForRejoin } from "../core/replica/membership/repair-handler.ts";
 import { acceptedFeatureVersions } from "../core/state/feature-version.ts";
-import { sleep } from "../lib/sleep.ts";
 import type { DialOptions } from "../peers/dial.ts";
 import type { PeerTransport } from "../peers/peer-transport.ts";
 import { hasCopyMarker } from "./bootstrap/copy-marker.ts";

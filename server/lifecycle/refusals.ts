@@ -1,6 +1,6 @@
 // The error for each reason why a member does not start. Each gives the remedy.
 import { join } from "node:path";
-import { assert } from "../lib/assert.ts";
+import { assert } from "../../lib/assert.ts";
 import { dataFiles } from "../lib/data-files.ts";
 import { noDataText, UnfinishedError, UnforceableError } from "./bootstrap/force-new-cluster.ts";
 import { MissingDataError, missingStoreError, StartError } from "./datadir/identity.ts";

@@ -1,7 +1,7 @@
 // Restarts a member inside its process when it needs a repair, so that it heals without a supervisor.
 
+import { keepProcessAlive, systemClock } from "../../lib/time/system-clock.ts";
 import { hasOpenFailed } from "../core/storage/open-guard.ts";
-import { keepProcessAlive, systemClock } from "../lib/system/system-clock.ts";
 import { RepairRequiredError } from "./bootstrap/repair.ts";
 
 interface Hooks {

@@ -1,6 +1,8 @@
 // The production environment of a member: system clock, real file system and LMDB.
 
 import { join } from "node:path";
+import { systemDisk as disk } from "../../lib/files/system-disk.ts";
+import { systemClock as clock } from "../../lib/time/system-clock.ts";
 import { checkRow } from "../core/state/row-checks.ts";
 import {
   currentGeneration,
@@ -11,8 +13,6 @@ import {
 import { checkStoreFile } from "../core/storage/lmdb-file-check.ts";
 import { LmdbStore } from "../core/storage/lmdb-store.ts";
 import { dataFiles } from "../lib/data-files.ts";
-import { systemClock as clock } from "../lib/system/system-clock.ts";
-import { systemDisk as disk } from "../lib/system/system-disk.ts";
 import { hasDirectoryId } from "../peers/known-directories.ts";
 import { migrateSchema } from "./bootstrap/schema-migration.ts";
 import { openDataDir, openWalDir } from "./datadir/data-dir.ts";

@@ -1,14 +1,14 @@
 // Connects automatic membership to real sockets, host names and tokens.
 
-import { shellQuote } from "../../sdk/internal/shell-quote.ts";
+import { isLocalHost } from "../../lib/net/system-hosts.ts";
+import { shellQuote } from "../../lib/text/shell-quote.ts";
+import { sleep } from "../../lib/time/sleep.ts";
 import type { MemberConfig } from "../config.ts";
 import { ReplicaError } from "../core/replica/errors.ts";
 import { areSameUrls, findPeerUrlProblem } from "../core/replica/membership/peer-urls.ts";
 import type { Replica } from "../core/replica/replica.ts";
 import { systemUser } from "../core/state/auth/auth-command.ts";
 import { StateError } from "../core/state/errors.ts";
-import { sleep } from "../lib/sleep.ts";
-import { isLocalHost } from "../lib/system/system-hosts.ts";
 import type { DialOptions } from "../peers/dial.ts";
 import { fetchClusterAt, type RunningCluster } from "../peers/fetch-cluster.ts";
 import { peerTimeouts } from "../peers/timeouts.ts";

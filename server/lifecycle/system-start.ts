@@ -1,8 +1,9 @@
 // Connects the start of a member to real sockets, certificates and host names.
+
+import { isLocalHost } from "../../lib/net/system-hosts.ts";
 import type { MemberConfig } from "../config.ts";
 import type { NewMemberResponse } from "../core/replica/membership/join-protocol.ts";
 import { areLoopback, areRemote, isValidPeerUrl, reachableFlags } from "../core/replica/membership/peer-urls.ts";
-import { isLocalHost } from "../lib/system/system-hosts.ts";
 import type { DialOptions } from "../peers/dial.ts";
 import { fetchCluster } from "../peers/fetch-cluster.ts";
 import { sendNewMemberRequest } from "../peers/join-exchange.ts";

@@ -1,13 +1,13 @@
 // Connects the audit log to its sources, which are RPCs and tagged log entries, and to its destination.
 
-import type { Clock } from "../../sdk/clock.ts";
-import { escapeControls } from "../../sdk/internal/escape-controls.ts";
+import { auditCaller, type LogFields, type Logger } from "../../lib/log/logger.ts";
+import { createSampledLogger } from "../../lib/log/sampled-logger.ts";
+import { type LogFile, type LogRotation, openLogFile, standardStream } from "../../lib/log/system-log-file.ts";
+import { printable } from "../../lib/log/system-logger.ts";
+import type { Metrics } from "../../lib/metrics.ts";
+import { escapeControls } from "../../lib/text/escape-controls.ts";
+import type { Clock } from "../../lib/time/clock.ts";
 import type { AuditConfig, MemberConfig } from "../config.ts";
-import { auditCaller, type LogFields, type Logger } from "../lib/logger.ts";
-import type { Metrics } from "../lib/metrics/metrics.ts";
-import { createSampledLogger } from "../lib/sampled-logger.ts";
-import { type LogFile, type LogRotation, openLogFile, standardStream } from "../lib/system/system-log-file.ts";
-import { printable } from "../lib/system/system-logger.ts";
 import { StartError } from "../lifecycle/datadir/identity.ts";
 import { auditCalls } from "../services/audit/audit-calls.ts";
 import { type AuditEvent, AuditLog, withAuditFields } from "../services/audit/audit-log.ts";

@@ -1,8 +1,8 @@
 // Wires up the maintenance that runs on a schedule: history retention, automatic defragmentation and backups.
 import { join } from "node:path";
+import { readCheckedJson, writeCheckedJson } from "../../lib/files/checked-json.ts";
 import { type AutoCompaction, AutoCompactor, type CompactorState } from "../core/replica/maintenance/auto-compactor.ts";
 import { AutoDefragmenter } from "../core/replica/maintenance/auto-defragmenter.ts";
-import { readCheckedJson, writeCheckedJson } from "../lib/checked-json.ts";
 import { dataFiles } from "../lib/data-files.ts";
 import type { MemberContext } from "../lifecycle/context.ts";
 import type { MemberMemory } from "./memory.ts";

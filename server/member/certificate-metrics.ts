@@ -1,7 +1,7 @@
 // Exports the expiry times of the listeners' certificates and CAs, both managed and user-provided.
 import type { X509Certificate } from "node:crypto";
 import { readFileSync } from "node:fs";
-import { expiryMsOf } from "../../sdk/internal/renewable-certificate.ts";
+import { expiryMsOf } from "../../proto/renewable-certificate.ts";
 import type { PrometheusMetrics } from "../lib/metrics/prometheus-metrics.ts";
 import { parseCertificates } from "../pki/pki-dir.ts";
 import type { TlsConfig, TlsContext } from "../transport/tls/tls-context.ts";

@@ -2,8 +2,8 @@
 // restarts, so nothing else shows that it is about to be locked out.
 import type { X509Certificate } from "node:crypto";
 import type { Socket } from "node:net";
-import type { Clock } from "../../sdk/clock.ts";
-import { expiryMsOf, renewalTtlMsOf } from "../../sdk/internal/renewable-certificate.ts";
+import type { Clock } from "../../lib/time/clock.ts";
+import { expiryMsOf, renewalTtlMsOf } from "../../proto/renewable-certificate.ts";
 import type { Replica } from "../core/replica/replica.ts";
 import { nameOfText } from "../core/state/auth/user-role-codec.ts";
 import type { PrometheusMetrics } from "../lib/metrics/prometheus-metrics.ts";

@@ -2,7 +2,7 @@
 // the data directory.
 
 import { join } from "node:path";
-import type { Clock } from "../../sdk/clock.ts";
+import type { Clock } from "../../lib/time/clock.ts";
 import type { AutoTls } from "../config.ts";
 import { dataFiles } from "../lib/data-files.ts";
 import type { MemberContext } from "../lifecycle/context.ts";

@@ -3,11 +3,11 @@
 
 import { hostname } from "node:os";
 import { Status } from "nice-grpc-common";
-import type { Clock } from "../../sdk/clock.ts";
+import type { Logger } from "../../lib/log/logger.ts";
+import type { Random } from "../../lib/seeded-random.ts";
+import type { Clock } from "../../lib/time/clock.ts";
 import type { ApiConfig, ListenerConfig } from "../config.ts";
 import type { ReplicaConfig } from "../core/replica/options.ts";
-import type { Logger } from "../lib/logger.ts";
-import type { Random } from "../lib/random.ts";
 import type { Access } from "../services/auth/access.ts";
 import { BasicAuth } from "../services/basic-auth.ts";
 import { createGateway } from "../services/gateway/gateway.ts";

@@ -1,7 +1,11 @@
 // Assembles the state machine, WAL, watch hub and replica of a member from injected dependencies. server.ts supplies
 // real files, sockets and time; the simulator supplies fakes. Client and peer listeners are not part of the core.
 import { join } from "node:path";
-import type { Clock } from "../../sdk/clock.ts";
+import type { Disk } from "../../lib/files/disk.ts";
+import type { Logger } from "../../lib/log/logger.ts";
+import type { Metrics } from "../../lib/metrics.ts";
+import type { Random } from "../../lib/seeded-random.ts";
+import type { Clock } from "../../lib/time/clock.ts";
 import { bootstrapSnapshot } from "../core/raft/config.ts";
 import { emptyConfState, noEntryId, type SnapshotMeta } from "../core/raft/types.ts";
 import { decodeConfState, encodeConfState } from "../core/replica/membership/conf-state-codec.ts";
@@ -18,10 +22,6 @@ import { Wal, type WalOptions } from "../core/wal/wal.ts";
 import { WatchHub } from "../core/watch/watch-hub.ts";
 import type { WatchLimits } from "../core/watch/watch-stream.ts";
 import { dataFiles } from "../lib/data-files.ts";
-import type { Disk } from "../lib/disk.ts";
-import type { Logger } from "../lib/logger.ts";
-import type { Metrics } from "../lib/metrics/metrics.ts";
-import type { Random } from "../lib/random.ts";
 import { forceNewCluster, hasForceFile, removeForceFile } from "../lifecycle/bootstrap/force-new-cluster.ts";
 import {
   createPeerVerifier,

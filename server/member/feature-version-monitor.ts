@@ -1,13 +1,13 @@
 // Raises the cluster feature version: to this build's minimum at startup, and further once every member supports a higher
 // one. Records it in the data directory.
 
-import type { Clock } from "../../sdk/clock.ts";
+import type { Logger } from "../../lib/log/logger.ts";
+import type { Clock } from "../../lib/time/clock.ts";
+import { sleep } from "../../lib/time/sleep.ts";
 import { ReplicaError } from "../core/replica/errors.ts";
 import type { Replica } from "../core/replica/replica.ts";
 import { systemUser } from "../core/state/auth/auth-command.ts";
 import { initialFeatureVersion, supportedFeatureVersions } from "../core/state/feature-version.ts";
-import type { Logger } from "../lib/logger.ts";
-import { sleep } from "../lib/sleep.ts";
 import { proposeWithRetries } from "../lifecycle/bootstrap/publish.ts";
 
 export interface FeatureVersionMonitorOptions {

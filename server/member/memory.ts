@@ -4,9 +4,9 @@
 // one kind of load can use what the others leave free. The pools that every request needs keep a minimum, which comes
 // out of the reserve when the others have taken the total.
 
+import { MemoryBudget } from "../../lib/memory-budget.ts";
 import type { ReplicaMemory } from "../core/replica/options.ts";
 import { type WatchLimits, watchLimitsDefault } from "../core/watch/watch-stream.ts";
-import { MemoryBudget } from "../lib/memory-budget.ts";
 import type { LendableAmounts, ShareLimits } from "../services/quota/user-usage.ts";
 import { defaultLimits, type TransportLimits } from "../transport/limits.ts";
 import type { TransportPools } from "../transport/pools.ts";

@@ -1,14 +1,15 @@
 // Member-level Prometheus metrics. Components register their own counters.
+
+import type { Disk } from "../../lib/files/disk.ts";
+import type { Gauge, MetricLabels } from "../../lib/metrics.ts";
+import { descriptorsInUse, maxDescriptors } from "../../lib/process/system-descriptors.ts";
 import type { MemberConfig } from "../config.ts";
 import { repairsOf } from "../core/replica/membership/records.ts";
 import type { Replica } from "../core/replica/replica.ts";
 import { acceptedFeatureVersions, supportedFeatureVersions } from "../core/state/feature-version.ts";
 import type { Backend } from "../core/storage/backend.ts";
 import type { WatchHub } from "../core/watch/watch-hub.ts";
-import type { Disk } from "../lib/disk.ts";
-import type { Gauge, MetricLabels } from "../lib/metrics/metrics.ts";
 import type { PrometheusMetrics } from "../lib/metrics/prometheus-metrics.ts";
-import { descriptorsInUse, maxDescriptors } from "../lib/system/system-descriptors.ts";
 import { currentFormat, type Identity } from "../lifecycle/datadir/identity.ts";
 import type { MemberDirs } from "../lifecycle/env.ts";
 import { movedPeerUrls } from "../peers/moved-peers.ts";

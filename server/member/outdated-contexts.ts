@@ -1,6 +1,6 @@
 // Exports the clients that report a context file with which they could not start again.
 import { unescape as decode } from "node:querystring";
-import type { Clock } from "../../sdk/clock.ts";
+import type { Clock } from "../../lib/time/clock.ts";
 import { textOfName } from "../core/state/auth/user-role-codec.ts";
 import type { PrometheusMetrics } from "../lib/metrics/prometheus-metrics.ts";
 import { addressOf, type CallContext } from "../transport/call-context.ts";

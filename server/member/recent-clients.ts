@@ -1,5 +1,5 @@
 // The clients that have recently shown a problem, for a metric. A client that still has the problem shows it again.
-import type { Clock } from "../../sdk/clock.ts";
+import type { Clock } from "../../lib/time/clock.ts";
 
 const maxClients = 100;
 

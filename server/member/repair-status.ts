@@ -1,8 +1,8 @@
 // Serves the client and metrics ports of a member that waits for its repair, so that a probe does not restart it and
 // doctor can tell it from a dead one. Its data is not open, so every endpoint except /livez fails with the reason.
 
+import { systemClock } from "../../lib/time/system-clock.ts";
 import { repairWaitText } from "../lib/repair-wait-text.ts";
-import { systemClock } from "../lib/system/system-clock.ts";
 import { localRejoinFile, readRejoinFile } from "../lifecycle/bootstrap/rejoin-file.ts";
 import type { MemberContext } from "../lifecycle/context.ts";
 import { DisposableStack } from "../lifecycle/disposable-stack.ts";

@@ -1,7 +1,7 @@
 // Enforces the revocations of client certificates on the client listeners: rejects new connections and evicts open ones.
 import type { X509Certificate } from "node:crypto";
 import type { Socket } from "node:net";
-import type { Clock, Timer } from "../../sdk/clock.ts";
+import type { Clock, Timer } from "../../lib/time/clock.ts";
 import type { SettingsTable } from "../core/state/cluster/settings-table.ts";
 import { type Credential, credentialOf, onRevocationsChanged, revokedFromMs } from "../pki/revocation.ts";
 import type { CertificateGuard } from "../transport/connection-mux.ts";

@@ -3,11 +3,11 @@
 // A batch takes milliseconds, and any client can keep replays running. A call needs several iterations and libuv accepts only
 // one connection in each, so other work gets as much time as the last batch took, unless there is none.
 
-import type { Clock } from "../../sdk/clock.ts";
+import type { Logger } from "../../lib/log/logger.ts";
+import type { Clock } from "../../lib/time/clock.ts";
 import type { CorruptionHandler } from "../core/replica/maintenance/corruption-handler.ts";
 import { CorruptRecordError } from "../core/state/errors.ts";
 import type { WatchHub } from "../core/watch/watch-hub.ts";
-import type { Logger } from "../lib/logger.ts";
 
 /** A shorter event loop iteration had nothing to do. */
 const idleTurnMs = 0.05;

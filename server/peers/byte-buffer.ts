@@ -1,6 +1,6 @@
 // Binary encoding primitives for peer messages: fixed-size numbers and length-prefixed bytes. Terms and indexes are
 // 64-bit floats, which represent them exactly.
-import { crc32 } from "../lib/crc32.ts";
+import { crc32 } from "../../lib/bytes/crc32.ts";
 
 /** A buffer that grew beyond this size is shrunk after the message is taken. */
 const maxRetainedBytes = 256 * 1024;

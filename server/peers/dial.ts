@@ -2,8 +2,8 @@
 
 import { connect as connectTcp, isIP, type Socket } from "node:net";
 import { connect as connectTls } from "node:tls";
-import type { Clock } from "../../sdk/clock.ts";
-import { withLookupHints } from "../../sdk/internal/own-address.ts";
+import { withLookupHints } from "../../lib/net/own-address.ts";
+import type { Clock } from "../../lib/time/clock.ts";
 import { parseListenUrl } from "../transport/listen-url.ts";
 import { PeerProtocolError } from "./byte-buffer.ts";
 import { decodeHelloResponse, encodeHello, type Hello, type HelloResponse, maxHelloBytes } from "./hello.ts";

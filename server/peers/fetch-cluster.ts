@@ -1,8 +1,8 @@
 // Fetches the member list from a running cluster that this member is about to join.
 
+import type { Logger } from "../../lib/log/logger.ts";
+import { sleep } from "../../lib/time/sleep.ts";
 import type { Member } from "../core/state/cluster/member-codec.ts";
-import type { Logger } from "../lib/logger.ts";
-import { sleep } from "../lib/sleep.ts";
 import { type DialOptions, dial } from "./dial.ts";
 import { unversioned } from "./peer-versions.ts";
 

@@ -3,7 +3,7 @@
 //   frame := body length 4, body checksum 4, body
 //   body  := kind 1, payload
 import type { Socket } from "node:net";
-import { crc32 } from "../lib/crc32.ts";
+import { crc32 } from "../../lib/bytes/crc32.ts";
 import { ByteWriter, PeerProtocolError } from "./byte-buffer.ts";
 
 /** Frame types: a batch of Raft messages, a request, its response, a keepalive ping, and its pong with the wall clock. */

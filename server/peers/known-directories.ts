@@ -1,9 +1,9 @@
 // Persists this member's data directory ID and those of its peers, like SSH's `known_hosts`. A member ID is permanently
 // bound to one directory ID; a different one means that the member's data was wiped.
 import { join } from "node:path";
-import { readCheckedJson, writeCheckedJson } from "../lib/checked-json.ts";
+import { readCheckedJson, writeCheckedJson } from "../../lib/files/checked-json.ts";
+import type { Disk } from "../../lib/files/disk.ts";
 import { dataFiles } from "../lib/data-files.ts";
-import type { Disk } from "../lib/disk.ts";
 
 const fileName = dataFiles.directories.name;
 /** Maximum number of recorded members, current and removed. */

@@ -1,6 +1,6 @@
 // Reads a single line, such as the handshake, from a socket and then pauses the socket.
 import type { Socket } from "node:net";
-import type { Clock } from "../../sdk/clock.ts";
+import type { Clock } from "../../lib/time/clock.ts";
 import { PeerProtocolError } from "./byte-buffer.ts";
 
 export interface Line {

@@ -1,5 +1,5 @@
 // One established outgoing connection, with the pings that detect its failure.
-import type { Clock, Timer } from "../../sdk/clock.ts";
+import type { Clock, Timer } from "../../lib/time/clock.ts";
 import type { ByteWriter } from "./byte-buffer.ts";
 import type { Dialled } from "./dial.ts";
 import { FramedSocket } from "./framed-socket.ts";

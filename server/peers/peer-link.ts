@@ -4,15 +4,15 @@
 // Log entries have their own connection. On a saturated link they queue for seconds, mostly in the kernel, where nothing
 // can overtake them. Heartbeats, votes, acknowledgements, reads and lease renewals use the control connection.
 
-import type { Timer } from "../../sdk/clock.ts";
-import { type Backoff, backoffMs } from "../../sdk/internal/backoff.ts";
+import type { Logger } from "../../lib/log/logger.ts";
+import type { Counter, Gauge, Histogram, Metrics } from "../../lib/metrics.ts";
+import type { Random } from "../../lib/seeded-random.ts";
+import { type Backoff, backoffMs } from "../../lib/time/backoff.ts";
+import type { Timer } from "../../lib/time/clock.ts";
 import type { Message, SnapshotMessage } from "../core/raft/message.ts";
 import { ReplicaError } from "../core/replica/errors.ts";
 import { isBulk, type PeerRequest, type PeerResponse } from "../core/replica/transport.ts";
 import type { OutgoingSnapshot } from "../core/wal/snapshot-store.ts";
-import type { Logger } from "../lib/logger.ts";
-import type { Counter, Gauge, Histogram, Metrics } from "../lib/metrics/metrics.ts";
-import type { Random } from "../lib/random.ts";
 import { ByteReader, PeerProtocolError } from "./byte-buffer.ts";
 import { type Dialled, type DialOptions, dial, isConnectionRefused } from "./dial.ts";
 import type { Hello, HelloPurpose } from "./hello.ts";

@@ -3,12 +3,12 @@
 import { once } from "node:events";
 import { createServer, type Server, type Socket } from "node:net";
 import type { TLSSocket } from "node:tls";
-import type { Clock } from "../../sdk/clock.ts";
+import type { Logger } from "../../lib/log/logger.ts";
+import type { Counter, Metrics } from "../../lib/metrics.ts";
+import type { Clock } from "../../lib/time/clock.ts";
 import type { NewMemberRequest, NewMemberResponse } from "../core/replica/membership/join-protocol.ts";
 import type { PeerAddress, PeerHandler } from "../core/replica/transport.ts";
 import type { Member } from "../core/state/cluster/member-codec.ts";
-import type { Logger } from "../lib/logger.ts";
-import type { Counter, Metrics } from "../lib/metrics/metrics.ts";
 import { boundUrl, listenOptionsOf, parseListenUrl, peerOf } from "../transport/listen-url.ts";
 import { verifyAddress } from "../transport/tls/address-verifier.ts";
 import { normalizeAddress } from "../transport/tls/certificate.ts";

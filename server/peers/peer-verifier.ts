@@ -7,10 +7,10 @@
 //   majorities overlap, so a second directory for the same member ID is always detected.
 // - Diverged states have different history IDs, and their members exchange no messages.
 
-import type { Clock } from "../../sdk/clock.ts";
+import type { Logger } from "../../lib/log/logger.ts";
+import type { Clock } from "../../lib/time/clock.ts";
 import { majoritySize } from "../core/raft/quorum.ts";
 import { ReplicaError } from "../core/replica/errors.ts";
-import type { Logger } from "../lib/logger.ts";
 import type { KnownDirectories } from "./known-directories.ts";
 
 /** The IDs that a member presents in the handshake. */

@@ -4,7 +4,7 @@
 //   response:             one line, "stored" or an error message
 
 import type { Socket } from "node:net";
-import type { Clock } from "../../sdk/clock.ts";
+import type { Clock } from "../../lib/time/clock.ts";
 import type { SnapshotMessage } from "../core/raft/message.ts";
 import type { PeerHandler } from "../core/replica/transport.ts";
 import type { OutgoingSnapshot, SnapshotWriter } from "../core/wal/snapshot-store.ts";

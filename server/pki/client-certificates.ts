@@ -1,11 +1,6 @@
 // Renews the certificates of applications, and keeps the replicated record of those that were issued and renewed.
 import { X509Certificate } from "node:crypto";
-import {
-  expiryMsOf,
-  firstIssuedMsOf,
-  renewableUnit,
-  renewalTtlMsOf,
-} from "../../sdk/internal/renewable-certificate.ts";
+import { expiryMsOf, firstIssuedMsOf, renewableUnit, renewalTtlMsOf } from "../../proto/renewable-certificate.ts";
 import type { Replica } from "../core/replica/replica.ts";
 import type { Principal } from "../core/state/auth/auth-command.ts";
 import type { SettingsTable } from "../core/state/cluster/settings-table.ts";

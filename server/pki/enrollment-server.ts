@@ -3,12 +3,12 @@
 import { createPublicKey, type KeyObject } from "node:crypto";
 import { isIP } from "node:net";
 import type { TLSSocket } from "node:tls";
-import type { Clock } from "../../sdk/clock.ts";
-import { isLoopbackHost } from "../../sdk/internal/loopback.ts";
+import type { Logger } from "../../lib/log/logger.ts";
+import { isLoopbackHost } from "../../lib/net/loopback.ts";
+import type { Clock } from "../../lib/time/clock.ts";
+import { sleep } from "../../lib/time/sleep.ts";
 import { ReplicaError } from "../core/replica/errors.ts";
 import type { Replica } from "../core/replica/replica.ts";
-import type { Logger } from "../lib/logger.ts";
-import { sleep } from "../lib/sleep.ts";
 import { endWith, readLine } from "../peers/line-reader.ts";
 import { systemResolver, verifyAddress } from "../transport/tls/address-verifier.ts";
 import { normalizeAddress } from "../transport/tls/certificate.ts";

@@ -3,17 +3,17 @@
 
 import { existsSync, readFileSync } from "node:fs";
 import { join } from "node:path";
-import type { Clock } from "../../sdk/clock.ts";
-import { expiryMsOf } from "../../sdk/internal/renewable-certificate.ts";
-import { shellQuote } from "../../sdk/internal/shell-quote.ts";
+import type { Logger } from "../../lib/log/logger.ts";
+import { shellQuote } from "../../lib/text/shell-quote.ts";
+import type { Clock } from "../../lib/time/clock.ts";
+import { sleep } from "../../lib/time/sleep.ts";
+import { expiryMsOf } from "../../proto/renewable-certificate.ts";
 import { ReplicaError } from "../core/replica/errors.ts";
 import { putSetting } from "../core/replica/membership/records.ts";
 import type { Replica } from "../core/replica/replica.ts";
 import type { MemberTable } from "../core/state/cluster/member-table.ts";
 import { recoverySetting } from "../core/state/cluster/settings-table.ts";
-import type { Logger } from "../lib/logger.ts";
 import type { PrometheusMetrics } from "../lib/metrics/prometheus-metrics.ts";
-import { sleep } from "../lib/sleep.ts";
 import type { PeerProtocol } from "../peers/peer-listener.ts";
 import { certificateNames } from "../transport/tls/certificate.ts";
 import { type RotationState, rotationStateOf } from "./ca-rotation.ts";

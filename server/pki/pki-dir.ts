@@ -3,12 +3,12 @@
 import { createHash, createPrivateKey, X509Certificate } from "node:crypto";
 import { existsSync, mkdirSync, readFileSync, rmSync } from "node:fs";
 import { dirname, join, resolve } from "node:path";
-import { replaceFile } from "../../sdk/internal/atomic-file.ts";
-import { isLoopbackHost } from "../../sdk/internal/loopback.ts";
-import { expiryMsOf } from "../../sdk/internal/renewable-certificate.ts";
+import { replaceFile } from "../../lib/files/atomic-file.ts";
+import { fsyncParents, parentsToSync, systemDisk } from "../../lib/files/system-disk.ts";
+import { isLoopbackHost } from "../../lib/net/loopback.ts";
+import { isWildcardHost } from "../../lib/net/system-dual-stack.ts";
+import { expiryMsOf } from "../../proto/renewable-certificate.ts";
 import type { SettingsTable } from "../core/state/cluster/settings-table.ts";
-import { fsyncParents, parentsToSync, systemDisk } from "../lib/system/system-disk.ts";
-import { isWildcardHost } from "../lib/system/system-dual-stack.ts";
 import { tcpTargetsOf } from "../transport/listen-url.ts";
 import { certificateNames, normalizeAddress, pemBlocks } from "../transport/tls/certificate.ts";
 import { dayMs, generateKeys, keyPem, spkiOf } from "../transport/tls/x509-library.ts";

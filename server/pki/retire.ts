@@ -1,7 +1,7 @@
 // Deletes the secrets of a member that was removed from its cluster.
 import { existsSync, readdirSync, renameSync, rmSync } from "node:fs";
 import { join } from "node:path";
-import { systemDisk } from "../lib/system/system-disk.ts";
+import { systemDisk } from "../../lib/files/system-disk.ts";
 import { writePrivateFile } from "./pki-dir.ts";
 import { caDirOf, caKeyFileOf, caNames, endpointsFileOf, leafFileOf, leafNames } from "./pki-paths.ts";
 

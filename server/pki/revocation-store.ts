@@ -1,6 +1,6 @@
 // Writes the revocations that revocation.ts reads. Every write is conditional, so none can undo a concurrent one.
 
-import { firstIssuedMsOf } from "../../sdk/internal/renewable-certificate.ts";
+import { firstIssuedMsOf } from "../../proto/renewable-certificate.ts";
 import { ReplicaError } from "../core/replica/errors.ts";
 import type { Replica } from "../core/replica/replica.ts";
 import type { Principal } from "../core/state/auth/auth-command.ts";

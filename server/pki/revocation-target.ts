@@ -1,6 +1,6 @@
 // Finds what a revocation request names. Each function throws RevocationError if revoking it would have no effect.
 import { X509Certificate } from "node:crypto";
-import { expiryMsOf, renewalTtlMsOf } from "../../sdk/internal/renewable-certificate.ts";
+import { expiryMsOf, renewalTtlMsOf } from "../../proto/renewable-certificate.ts";
 import type { Replica } from "../core/replica/replica.ts";
 import { nameOfText } from "../core/state/auth/user-role-codec.ts";
 import { certificateNames } from "../transport/tls/certificate.ts";

@@ -1,8 +1,8 @@
 // The replicated revocations of managed client certificates, and the check of a certificate against them. See DESIGN.md.
 import { createHash, type X509Certificate } from "node:crypto";
-import { firstIssuedMsOf } from "../../sdk/internal/renewable-certificate.ts";
+import { queueMicrotask } from "../../lib/async/microtask.ts";
+import { firstIssuedMsOf } from "../../proto/renewable-certificate.ts";
 import type { SettingsTable } from "../core/state/cluster/settings-table.ts";
-import { queueMicrotask } from "../lib/microtask.ts";
 import { certificateNames } from "../transport/tls/certificate.ts";
 import { spkiOf } from "../transport/tls/x509-library.ts";
 

@@ -2,8 +2,8 @@
 // bcrypt is slow, so the token is cached.
 import { createHash } from "node:crypto";
 import { ServerError, Status } from "nice-grpc-common";
+import type { Clock } from "../../lib/time/clock.ts";
 import { AuthDefinition, AuthenticateRequest, AuthenticateResponse } from "../../proto/gen/etcdserverpb/rpc.ts";
-import type { Clock } from "../../sdk/clock.ts";
 import type { LocalCaller, LocalCalls } from "./local-calls.ts";
 
 interface CachedToken {

@@ -1,7 +1,7 @@
 // A response that a handler keeps in memory while it sends it in chunks, at the client's pace. The transport sees only
 // the current chunk, so the whole is charged to the client's send quota here, under the transport's rules.
 import { ServerError, Status } from "nice-grpc-common";
-import type { Clock, Timer } from "../../sdk/clock.ts";
+import type { Clock, Timer } from "../../lib/time/clock.ts";
 import { DrainRate } from "../transport/drain-rate.ts";
 import type { ClientSendQuota, SendCharge } from "../transport/send-quota.ts";
 

@@ -1,6 +1,6 @@
 // Derives the credentials and send quota for local calls made on behalf of an HTTP request.
 import { ServerError } from "nice-grpc-common";
-import type { Clock } from "../../sdk/clock.ts";
+import type { Clock } from "../../lib/time/clock.ts";
 import type { ConnectionInfo } from "../transport/call-context.ts";
 import type { HttpRequest } from "../transport/http/http-handler.ts";
 import type { TransportLimits } from "../transport/limits.ts";

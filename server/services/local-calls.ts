@@ -2,7 +2,7 @@
 // through the same interceptor and authorization as remote calls.
 
 import { ServerError, Status } from "nice-grpc-common";
-import type { Clock, Timer } from "../../sdk/clock.ts";
+import type { Clock, Timer } from "../../lib/time/clock.ts";
 import type { CallContext, ConnectionInfo, RequestMetadata } from "../transport/call-context.ts";
 import type { CallObserver, ObservedCall } from "../transport/grpc/call-observer.ts";
 import { type GrpcMethod, methodsOf } from "../transport/grpc/grpc-method.ts";

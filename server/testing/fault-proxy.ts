@@ -2,8 +2,8 @@
 // stall or reset connections.
 import { once } from "node:events";
 import { type AddressInfo, connect, createServer, type Server, type Socket } from "node:net";
-import { systemClock } from "../lib/system/system-clock.ts";
-import { type Link, linkSockets, resetConnection } from "../lib/system/system-link.ts";
+import { type Link, linkSockets, resetConnection } from "../../lib/net/system-link.ts";
+import { systemClock } from "../../lib/time/system-clock.ts";
 
 const host = "127.0.0.1";
 

@@ -17,9 +17,9 @@
 //   it. A failed write leaves a random subset of its sectors.
 // - `capacityBytes` limits the total size of all files. A write beyond it fails with ENOSPC and changes nothing.
 import { dirname } from "node:path/posix";
-import type { Disk, DiskFile } from "../lib/disk.ts";
-import { queueMicrotask } from "../lib/microtask.ts";
-import type { Random } from "../lib/random.ts";
+import { queueMicrotask } from "../../lib/async/microtask.ts";
+import type { Disk, DiskFile } from "../../lib/files/disk.ts";
+import type { Random } from "../../lib/seeded-random.ts";
 
 const sectorBytes = 512;
 

@@ -1,9 +1,9 @@
 // An in-memory environment for a member. Its data survives member restarts, but not the process.
 import { tmpdir } from "node:os";
 import { join, sep } from "node:path";
+import { createRandom } from "../../lib/seeded-random.ts";
 import { createMemoryImage, type MemoryImage, MemoryStore } from "../core/storage/memory-store.ts";
 import { tableNames } from "../core/storage/tables.ts";
-import { createRandom } from "../lib/random.ts";
 import type { Env, MemberDirs } from "../lifecycle/env.ts";
 import { MemoryDisk } from "./memory-disk.ts";
 import type { TestClock } from "./test-clock.ts";

@@ -3,9 +3,9 @@
 // It never runs far past a due timer, which hides event loop stalls (common on CI machines). Otherwise the member would
 // detect the stall and extend its leases, and a lease would survive advancing the clock by its TTL.
 
-import type { Clock, Timer } from "../../sdk/clock.ts";
-import { Heap } from "../../sdk/internal/heap.ts";
-import { keepProcessAlive, systemClock } from "../lib/system/system-clock.ts";
+import { Heap } from "../../lib/collections/heap.ts";
+import type { Clock, Timer } from "../../lib/time/clock.ts";
+import { keepProcessAlive, systemClock } from "../../lib/time/system-clock.ts";
 
 interface PendingTimer {
   readonly callback: () => void;

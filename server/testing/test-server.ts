@@ -1,15 +1,15 @@
 // An in-process server for tests, with control over time and injected faults.
 
+import { toServerLogger } from "../../lib/log/logger.ts";
+import { systemClock } from "../../lib/time/system-clock.ts";
+import { nextTurn } from "../../lib/time/timers.ts";
+import { checkOptions, toMs, ttlToMs } from "../../sdk/for-recipes.ts";
 import type { Clock, Duration, DurationString, Logger } from "../../sdk/index.ts";
-import { nextTurn } from "../../sdk/internal/clock.ts";
 import { adaptLogger } from "../../sdk/internal/warn.ts";
-import { checkOptions, toMs, ttlToMs } from "../../sdk/internal.ts";
 import type { MemberConfig } from "../config.ts";
 import type { Replica } from "../core/replica/replica.ts";
 import { systemUser } from "../core/state/auth/auth-command.ts";
 import { encodeCompaction } from "../core/state/request-codec.ts";
-import { toServerLogger } from "../lib/logger.ts";
-import { systemClock } from "../lib/system/system-clock.ts";
 import { type OpenMember, startMemberOn } from "../server.ts";
 import { FaultProxy } from "./fault-proxy.ts";
 import { memberConfigOf } from "./member-config.ts";

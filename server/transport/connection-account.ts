@@ -1,7 +1,7 @@
 // The interface through which a connection charges what it holds to its user. `services/quota/user-shares.ts` implements it.
 
-import type { Tenant } from "../lib/collections/tenant-queue.ts";
-import type { Share, WaitableShare } from "../lib/share.ts";
+import type { Tenant } from "../../lib/collections/tenant-queue.ts";
+import type { Share, WaitableShare } from "../../lib/share.ts";
 
 /** The resources that are divided among users. `connections` and `waiters` are counts, and the others bytes. */
 export type SharedResource =

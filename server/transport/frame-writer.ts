@@ -1,6 +1,6 @@
 // Writes HTTP/2 control frames (RFC 9113 section 6) to a connection's output buffer. HEADERS frames are written by
 // hpack-encoder.ts, DATA frames by h2-stream.ts.
-import { putUint32 } from "../lib/wire/wire-put.ts";
+import { putUint32 } from "../../lib/bytes/wire-put.ts";
 import { type ErrorCode, frameFlag, frameHeaderBytes, frameType } from "./http2-constants.ts";
 import type { OutputBuffer } from "./output-buffer.ts";
 

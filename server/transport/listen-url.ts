@@ -2,7 +2,7 @@
 
 import { lookup } from "node:dns/promises";
 import type { Server, Socket } from "node:net";
-import { bindHostOf, unmapped } from "../lib/system/system-dual-stack.ts";
+import { bindHostOf, unmapped } from "../../lib/net/system-dual-stack.ts";
 
 export interface ListenAddress {
   readonly isTls: boolean;

@@ -1,7 +1,7 @@
 // Buffers a connection's output for one event loop iteration, so that it is sent in a single write. Small frames are
 // written directly into pooled slabs, and large payloads are passed by reference. Slab memory is reused only after the
 // socket has released it.
-import { assert } from "../lib/assert.ts";
+import { assert } from "../../lib/assert.ts";
 
 /** Low-traffic connections use small slabs, so that broadcasting an event to thousands of them takes little memory. */
 const slabBytes = { small: 4 * 1024, large: 32 * 1024 } as const;

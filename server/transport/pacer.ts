@@ -1,7 +1,8 @@
 // Spreads work that becomes ready all at once over event loop iterations, so that requests, lease renewals and Raft messages
 // are served in between. Tenants take turns, each in FIFO order. An idle member adds no delay.
-import type { Clock } from "../../sdk/clock.ts";
-import { type Tenant, TenantQueue } from "../lib/collections/tenant-queue.ts";
+
+import { type Tenant, TenantQueue } from "../../lib/collections/tenant-queue.ts";
+import type { Clock } from "../../lib/time/clock.ts";
 
 /** How many turns a {@link Pacer} gives. */
 interface Allowance {

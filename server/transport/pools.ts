@@ -1,5 +1,5 @@
 // Memory pools shared by all connections of a server.
-import { MemoryBudget } from "../lib/memory-budget.ts";
+import { MemoryBudget } from "../../lib/memory-budget.ts";
 import type { TransportLimits } from "./limits.ts";
 import { ServerSendQuota } from "./send-quota.ts";
 

@@ -6,8 +6,8 @@
 // are read too slowly (`drain-rate.ts`) are dropped. A user's share of a pool works like the pool, among that user's
 // connections.
 
-import { MemoryBudget } from "../lib/memory-budget.ts";
-import type { WaitableShare } from "../lib/share.ts";
+import { MemoryBudget } from "../../lib/memory-budget.ts";
+import type { WaitableShare } from "../../lib/share.ts";
 import type { ConnectionAccount } from "./connection-account.ts";
 import { guaranteedConnectionBytes, type TransportLimits } from "./limits.ts";
 import { type Pacer, turnBytes } from "./pacer.ts";

@@ -13,8 +13,8 @@ import {
   Topic,
   watchShards,
 } from "../../recipes/index.ts";
+import { LeaseLostError } from "../../sdk/for-recipes.ts";
 import { type Client, connect } from "../../sdk/index.ts";
-import { LeaseLostError } from "../../sdk/internal.ts";
 import { startTestServer } from "../../server/testing/index.ts";
 import { waitFor } from "../support/wait.ts";
 

@@ -5,8 +5,8 @@ import { once } from "node:events";
 import { connect as connectTcp } from "node:net";
 import { describe } from "node:test";
 import type { ShardContext, Shards } from "../../recipes/index.ts";
+import type { CallDiagnostics } from "../../sdk/for-recipes.ts";
 import type { Client, ClientOptions } from "../../sdk/index.ts";
-import type { CallDiagnostics } from "../../sdk/internal.ts";
 import { eachTarget as eachServer, type World } from "../sdk/harness.ts";
 import { TcpProxy } from "../support/tcp-proxy.ts";
 

@@ -2,9 +2,9 @@
 // clock: each unit of work advances it by a millisecond, and nothing else does.
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { systemClock } from "../../lib/time/timers.ts";
 import { clusterSource, loadConfig, Registry } from "../../recipes/index.ts";
 import { type Client, connect, jsonCodec, op, type StandardSchema } from "../../sdk/index.ts";
-import { systemClock } from "../../sdk/internal/clock.ts";
 import { startTestServer } from "../../server/testing/index.ts";
 import { waitFor } from "../support/wait.ts";
 

@@ -1,9 +1,9 @@
 // All waits share one timer that keeps the process alive.
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { type Timer } from "../../sdk/clock.ts";
-import { keepProcessAlive } from "../../sdk/internal/clock.ts";
-import { createRandom } from "../../server/lib/random.ts";
+import { createRandom } from "../../lib/seeded-random.ts";
+import { type Timer } from "../../lib/time/clock.ts";
+import { keepProcessAlive } from "../../lib/time/timers.ts";
 import { searchSeed } from "../support/seed.ts";
 
 const referencedTimers = (): number => process.getActiveResourcesInfo().filter((type) => type === "Timeout").length;

@@ -11,7 +11,7 @@ import {
   formatLeaseId,
   type LeaseDiagnostics,
   type WatchDiagnostics,
-} from "../../sdk/internal.ts";
+} from "../../sdk/for-recipes.ts";
 import { repositoryRoot } from "../support/paths.ts";
 import { waitFor } from "../support/wait.ts";
 import { eachTarget, rejection } from "./harness.ts";

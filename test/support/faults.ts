@@ -7,10 +7,10 @@
 //   held.drop();
 
 import assert from "node:assert/strict";
+import { createDeferred } from "../../lib/async/abort.ts";
 import { TxnRequest } from "../../proto/gen/etcdserverpb/rpc.ts";
 import { CallFailure, grpcStatus } from "../../sdk/connection/grpc-status.ts";
 import type { ClientOptions } from "../../sdk/index.ts";
-import { createDeferred } from "../../sdk/internal/abort.ts";
 import type { Dial, PendingCall } from "../../sdk/internal/transport.ts";
 import type { World } from "../sdk/harness.ts";
 

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { cpSync, readdirSync, readFileSync, statSync } from "node:fs";
 import { join } from "node:path";
-import { type Logger, silentLogger } from "../../server/lib/logger.ts";
+import { type Logger, silentLogger } from "../../lib/log/logger.ts";
 import { type RunningMember, startMember } from "../../server/server.ts";
 import { resolveConfig } from "../../tools/cli/serve/resolve-config.ts";
 import { withoutBackups } from "./members.ts";

@@ -1,6 +1,7 @@
 // Resumes a watch as etcd's clients do after a reconnect, without the SDK's recovery from a compaction.
+
+import { endOfPrefix } from "../../lib/bytes/byte-string.ts";
 import { WatchRequest } from "../../proto/gen/etcdserverpb/rpc.ts";
-import { endOfPrefix } from "../../server/lib/byte-string.ts";
 import { waitFor } from "./wait.ts";
 import { onlyRequest, openWire } from "./wire.ts";
 

@@ -3,8 +3,8 @@
 // other real timers.
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { createRandom } from "../../lib/seeded-random.ts";
 import { type Client, type ClientOptions, connect } from "../../sdk/index.ts";
-import { createRandom } from "../../server/lib/random.ts";
 import { drawFaultProfile, type FaultProfile, forRecipes } from "../robustness/sim/fault-profile.ts";
 import { runIsolated, startProcess } from "../robustness/sim/recipes/app.ts";
 import { Balancer, type BalancerKind } from "../robustness/sim/recipes/balancer.ts";

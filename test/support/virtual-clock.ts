@@ -1,6 +1,6 @@
 // A manually advanced clock. Timers fire in deadline order, with ties in creation order. The microtask queue is drained
 // between timers.
-import type { Clock, Timer } from "../../sdk/clock.ts";
+import type { Clock, Timer } from "../../lib/time/clock.ts";
 
 interface PendingTimer {
   readonly dueMs: number;

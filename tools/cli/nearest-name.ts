@@ -1,5 +1,5 @@
 // Suggestions for mistyped names.
-import { editDistance } from "../../server/lib/edit-distance.ts";
+import { editDistance } from "../../lib/text/edit-distance.ts";
 
 /** Returns the candidate with the smallest edit distance to `name`, or undefined if none is close. */
 export function nearestName(name: string, candidates: readonly string[]): string | undefined {

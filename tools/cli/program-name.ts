@@ -1,6 +1,6 @@
 // Determines how the user invokes this program, so that suggested commands can be run unchanged.
 import { basename, relative, sep } from "node:path";
-import { shellQuote } from "../../sdk/internal/shell-quote.ts";
+import { shellQuote } from "../../lib/text/shell-quote.ts";
 import { withNpxPrefix } from "./npx-prefix.ts";
 
 /** The single executable is its own script; see scripts/executable-main.cjs. */

@@ -2,11 +2,11 @@
 // session has its own client with the user's credentials.
 
 import { setMaxListeners } from "node:events";
-import type { Clock } from "../../sdk/clock.ts";
+import type { Clock } from "../../lib/time/clock.ts";
+import { sleep } from "../../lib/time/sleep.ts";
+import type { Credentials } from "../../sdk/for-recipes.ts";
+import { ignoreDenial } from "../../sdk/for-recipes.ts";
 import { type Client, type ClientOptions, QuorateError } from "../../sdk/index.ts";
-import type { Credentials } from "../../sdk/internal.ts";
-import { ignoreDenial } from "../../sdk/internal.ts";
-import { sleep } from "../../server/lib/sleep.ts";
 import { ApiError, toApiError } from "./http/api-error.ts";
 import { type SessionLimits, SessionStore } from "./sessions.ts";
 

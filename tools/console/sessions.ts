@@ -1,9 +1,9 @@
 // Login sessions. The browser holds only a random session ID, in an HttpOnly cookie. The user's client, which holds the
 // password in memory, stays on the server.
 import { randomBytes } from "node:crypto";
-import type { Clock, Timer } from "../../sdk/clock.ts";
+import type { Clock, Timer } from "../../lib/time/clock.ts";
+import { repeat } from "../../lib/time/timers.ts";
 import type { Client } from "../../sdk/index.ts";
-import { repeat } from "../../sdk/internal/clock.ts";
 
 export interface Session {
   readonly id: string;

@@ -1,8 +1,8 @@
 // Collects the status of every member concurrently. An unreachable member is reported with the cause. The report is
 // JSON-serializable, and IDs are hexadecimal, as in etcdctl.
 
+import { readTls, type TlsSource } from "../../sdk/for-recipes.ts";
 import type { Client, Member, MemberStatus } from "../../sdk/index.ts";
-import { readTls, type TlsSource } from "../../sdk/internal.ts";
 import type { MemberMetrics } from "./member-metrics.ts";
 import type { Failure } from "./port.ts";
 import { type ClockReport, failureOf, type Probe, type Prober, probe, withClientOf } from "./probe.ts";

@@ -1,5 +1,6 @@
 // Turns the reports of instances that do not follow their configuration into findings, by service.
 
+import { shellQuotePositional } from "../../lib/text/shell-quote.ts";
 import {
   type ConfigProblem,
   findServiceReports,
@@ -9,9 +10,8 @@ import {
   readServiceReports,
   type ServiceReports,
   type SettingLocation,
-} from "../../recipes/internal.ts";
+} from "../../recipes/for-tools.ts";
 import type { CallOptions, Client } from "../../sdk/index.ts";
-import { shellQuotePositional } from "../../sdk/internal/shell-quote.ts";
 import { type Finding, finding } from "./finding.ts";
 
 const maxFindingsPerService = 5;

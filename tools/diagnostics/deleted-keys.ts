@@ -1,5 +1,8 @@
 // Finds recently deleted keys. A read at a past revision requires knowing when the key existed, so the deletions are
 // collected with a watch that starts in the past.
+
+import { sleep } from "../../lib/time/sleep.ts";
+import { systemClock } from "../../lib/time/system-clock.ts";
 import {
   bytesCodec,
   type Client,
@@ -9,8 +12,6 @@ import {
   type Watch,
   type WatchEvent,
 } from "../../sdk/index.ts";
-import { sleep } from "../../server/lib/sleep.ts";
-import { systemClock } from "../../server/lib/system/system-clock.ts";
 
 /** A key that was deleted, directly or by lease expiry. */
 export interface Departure {

@@ -1,8 +1,8 @@
 // Cluster health checks. Each finding may include a command that fixes the problem.
 
+import { sleep, systemClock } from "../../lib/time/timers.ts";
+import { readTls } from "../../sdk/for-recipes.ts";
 import type { Client } from "../../sdk/index.ts";
-import { sleep, systemClock } from "../../sdk/internal/clock.ts";
-import { readTls } from "../../sdk/internal.ts";
 import { type ClusterReport, type MemberReport, type ReportOptions, reportCluster } from "./cluster-report.ts";
 import { checkCaRotation } from "./doctor/ca-rotation.ts";
 import { checkCertificates, checkRecoveryKey } from "./doctor/certificates.ts";

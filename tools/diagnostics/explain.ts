@@ -1,8 +1,8 @@
 // Implements `quorate explain`: the current and recent state of a lock, election, queue, set of shards, service or lease.
 
+import { shellQuote } from "../../lib/text/shell-quote.ts";
+import { isDenied } from "../../sdk/for-recipes.ts";
 import type { Client } from "../../sdk/index.ts";
-import { shellQuote } from "../../sdk/internal/shell-quote.ts";
-import { isDenied } from "../../sdk/internal.ts";
 import { attributed, readAttributions } from "./attribution.ts";
 import { explainElection } from "./explain/election.ts";
 import type { ExplainContext, Explanation, Kind } from "./explain/explanation.ts";

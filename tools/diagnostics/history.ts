@@ -1,9 +1,9 @@
 // Reads the history of a key, back to the last compaction. The result is JSON-serializable.
 
 import { isUtf8 } from "node:buffer";
+import { asBuffer } from "../../lib/bytes/byte-string.ts";
+import { formatLeaseId } from "../../sdk/for-recipes.ts";
 import { bytesCodec, type Client, type Key, type KeyValue } from "../../sdk/index.ts";
-import { formatLeaseId } from "../../sdk/internal.ts";
-import { asBuffer } from "../../server/lib/byte-string.ts";
 import { withAttributions } from "./attribution.ts";
 import { ignoreCodes } from "./client-errors.ts";
 import { type Departures, readDepartures } from "./deleted-keys.ts";

@@ -1,8 +1,8 @@
 // Tests whether an address accepts connections from this host.
 
 import { connect } from "node:net";
+import { withLookupHints } from "../../lib/net/own-address.ts";
 import { QuorateError } from "../../sdk/index.ts";
-import { withLookupHints } from "../../sdk/internal/own-address.ts";
 
 /** The TCP address or Unix socket of a URL. */
 export type Target = { readonly host: string; readonly port: number } | { readonly path: string };

@@ -2,9 +2,9 @@
 // respond. A member can be running and still fail the status request: it may be starting, have no leader to process a
 // login, or expect other TLS settings.
 import { X509Certificate } from "node:crypto";
+import { HttpStatusError, httpGet } from "../../lib/net/system-http-get.ts";
 import type { Client, MemberStatus, TlsOptions } from "../../sdk/index.ts";
 import { repairWaitText } from "../../server/lib/repair-wait-text.ts";
-import { HttpStatusError, httpGet } from "../../server/lib/system/system-http-get.ts";
 import { type MemberMetrics, readMemberMetrics } from "./member-metrics.ts";
 import { connectFailureOf, type Failure, isTlsFailure, withOtherScheme } from "./port.ts";
 import { readCertificate } from "./read-certificate.ts";

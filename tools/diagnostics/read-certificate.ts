@@ -2,8 +2,8 @@
 
 import { X509Certificate } from "node:crypto";
 import { checkServerIdentity, connect, type DetailedPeerCertificate } from "node:tls";
+import { withLookupHints } from "../../lib/net/own-address.ts";
 import type { TlsOptions } from "../../sdk/index.ts";
-import { withLookupHints } from "../../sdk/internal/own-address.ts";
 import { targetOf } from "./port.ts";
 
 const maxChainLength = 10;

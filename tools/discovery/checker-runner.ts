@@ -1,11 +1,12 @@
 // Runs the health checker of persistent instances. The registry server may start before the cluster is reachable or
 // its user has permission, so a failed start is retried.
-import { type HealthChecker, Registry } from "../../recipes/internal.ts";
-import type { Clock } from "../../sdk/clock.ts";
+
+import type { Logger } from "../../lib/log/logger.ts";
+import { createSampledLogger } from "../../lib/log/sampled-logger.ts";
+import type { Clock } from "../../lib/time/clock.ts";
+import { sleep } from "../../lib/time/sleep.ts";
+import { type HealthChecker, Registry } from "../../recipes/for-tools.ts";
 import type { Client } from "../../sdk/index.ts";
-import type { Logger } from "../../server/lib/logger.ts";
-import { createSampledLogger } from "../../server/lib/sampled-logger.ts";
-import { sleep } from "../../server/lib/sleep.ts";
 
 export interface CheckerSettings {
   /** The networks and ports that may be probed, such as `10.0.0.0/8:8080`. */

@@ -1,9 +1,9 @@
 // Wires one registry view to the DNS, HTTP and xDS servers, and runs the health checker.
 import { isIP } from "node:net";
-import type { Clock } from "../../sdk/clock.ts";
+import type { Logger } from "../../lib/log/logger.ts";
+import { isWildcard } from "../../lib/net/own-address.ts";
+import type { Clock } from "../../lib/time/clock.ts";
 import type { Client } from "../../sdk/index.ts";
-import { isWildcard } from "../../sdk/internal/own-address.ts";
-import type { Logger } from "../../server/lib/logger.ts";
 import { CheckerRunner, type CheckerSettings } from "./checker-runner.ts";
 import { DnsServer } from "./dns/dns-server.ts";
 import type { Zone } from "./dns/records.ts";

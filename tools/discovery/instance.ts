@@ -1,13 +1,14 @@
 // A service instance as exposed through DNS, HTTP and xDS. These fields of its registration metadata have special meaning:
 //   { "tags": ["v2", "canary"], "ports": { "grpc": 8443, "metrics": 9100 }, "zone": "eu-1" }
+
+import { fieldsOf, parseFields } from "../../lib/text/json-fields.ts";
 import {
   type CheckState,
   type MergedInstance,
   type ServiceInstance,
   warningWeightAnnotation,
   warningWeightOf,
-} from "../../recipes/internal.ts";
-import { fieldsOf, parseFields } from "../../sdk/internal/json-fields.ts";
+} from "../../recipes/for-tools.ts";
 
 export interface Instance {
   readonly service: string;

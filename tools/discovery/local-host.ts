@@ -4,15 +4,15 @@
 import { once } from "node:events";
 import { BlockList, connect, isIP, isIPv6 } from "node:net";
 import type { NetworkInterfaceInfo } from "node:os";
-import type { Clock } from "../../sdk/clock.ts";
-import { dialsOwnMachine, familyOf, isLoopbackHost } from "../../sdk/internal/loopback.ts";
+import { dialsOwnMachine, familyOf, isLoopbackHost } from "../../lib/net/loopback.ts";
 import {
   defaultRouteProbe,
   isContainerBridge,
   isLinkLocal,
   listInterfaces,
   sourceAddress,
-} from "../../sdk/internal/own-address.ts";
+} from "../../lib/net/own-address.ts";
+import type { Clock } from "../../lib/time/clock.ts";
 
 export interface LocalHost {
   /** The IP address at which other hosts reach this one, or `undefined` while that is unknown. */

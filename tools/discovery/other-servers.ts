@@ -4,9 +4,9 @@ import { lookup } from "node:dns/promises";
 import { get as getHttp } from "node:http";
 import { get as getHttps } from "node:https";
 import { urlToHttpOptions } from "node:url";
-import type { Clock } from "../../sdk/clock.ts";
-import type { Logger } from "../../server/lib/logger.ts";
-import { raceTimeout, sleep } from "../../server/lib/sleep.ts";
+import type { Logger } from "../../lib/log/logger.ts";
+import type { Clock } from "../../lib/time/clock.ts";
+import { raceTimeout, sleep } from "../../lib/time/sleep.ts";
 import type { RegistryView } from "./registry-view.ts";
 
 export interface OtherServersOptions {

@@ -1,9 +1,10 @@
 // An in-memory view of all services, shared by the DNS, HTTP and xDS servers. It keeps serving during an outage and
 // reports its staleness.
-import { type Catalog, type CatalogChange, type MergedInstance, Registry } from "../../recipes/internal.ts";
-import type { Clock, Timer } from "../../sdk/clock.ts";
+
+import type { Logger } from "../../lib/log/logger.ts";
+import type { Clock, Timer } from "../../lib/time/clock.ts";
+import { type Catalog, type CatalogChange, type MergedInstance, Registry } from "../../recipes/for-tools.ts";
 import { AuthError, type Client } from "../../sdk/index.ts";
-import type { Logger } from "../../server/lib/logger.ts";
 import { type Instance, toInstance } from "./instance.ts";
 import { SelfPreservation, type SelfPreservationOptions } from "./self-preservation.ts";
 

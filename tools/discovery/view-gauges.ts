@@ -1,5 +1,5 @@
 // Gauges that describe the registry view.
-import type { Metrics } from "../../server/lib/metrics/metrics.ts";
+import type { Metrics } from "../../lib/metrics.ts";
 import type { RegistryView } from "./registry-view.ts";
 
 /** Updates the gauges. Call this before each scrape. */

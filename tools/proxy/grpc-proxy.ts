@@ -1,16 +1,16 @@
 // The composition root of the gRPC proxy, which serves the etcd API in front of a cluster. See DESIGN.md.
 
 import { getHeapStatistics } from "node:v8";
+import type { Logger } from "../../lib/log/logger.ts";
+import { MemoryBudget } from "../../lib/memory-budget.ts";
+import { type AllowedSites, noOtherSites } from "../../lib/net/foreign-requests.ts";
+import { type HttpTlsOptions, httpGetText } from "../../lib/net/system-http-get.ts";
+import type { Clock } from "../../lib/time/clock.ts";
 import { WatchRequest } from "../../proto/gen/etcdserverpb/rpc.ts";
-import type { Clock } from "../../sdk/clock.ts";
 import type { Client } from "../../sdk/index.ts";
 import { QuorateError } from "../../sdk/index.ts";
-import { type AllowedSites, noOtherSites } from "../../server/lib/foreign-requests.ts";
-import type { Logger } from "../../server/lib/logger.ts";
-import { MemoryBudget } from "../../server/lib/memory-budget.ts";
 import { proxyDescriptions } from "../../server/lib/metrics/metric-descriptions.ts";
 import { PrometheusMetrics } from "../../server/lib/metrics/prometheus-metrics.ts";
-import { type HttpTlsOptions, httpGetText } from "../../server/lib/system/system-http-get.ts";
 import { guardHttp } from "../../server/services/http/http-access.ts";
 import { ConnectionMux } from "../../server/transport/connection-mux.ts";
 import { createCallMetrics } from "../../server/transport/grpc/call-metrics.ts";

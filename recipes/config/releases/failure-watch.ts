@@ -1,6 +1,7 @@
 // Tells an instance that the release which it runs has failed on any instance, and is therefore rolled back.
+
+import { createDeferred } from "../../../lib/async/abort.ts";
 import type { Client, QuorateError, WatchBatch } from "../../../sdk/index.ts";
-import { createDeferred } from "../../../sdk/internal/abort.ts";
 import { ListWatch } from "../../internal/list-watch.ts";
 import { isRetryable } from "../../internal/waiting.ts";
 import { lenientText } from "./release-layout.ts";

@@ -1,10 +1,10 @@
 // What all operations on the releases of one configuration share: access to its keys, its encryption keys, the author,
 // and the form of results and errors.
 import { hostname, userInfo } from "node:os";
-import type { Clock } from "../../../sdk/clock.ts";
+import { randomUuid } from "../../../lib/random.ts";
+import type { Clock } from "../../../lib/time/clock.ts";
+import { toMs } from "../../../sdk/for-recipes.ts";
 import { type CallOptions, type Client, QuorateError } from "../../../sdk/index.ts";
-import { randomUuid } from "../../../sdk/internal/random.ts";
-import { toMs } from "../../../sdk/internal.ts";
 import { ConfigError, type ConfigIssue } from "../../config/config-error.ts";
 import { waitForCluster } from "../../internal/waiting.ts";
 import { contentOf, type Draft, validateDraft } from "./release-draft.ts";

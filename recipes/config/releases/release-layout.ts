@@ -1,8 +1,8 @@
 // The keys and records of a configuration with releases. Publishers write everything except `reports/`, which is the
 // only range that applications write.
 
+import { parseLimitedJson } from "../../../lib/text/json-fields.ts";
 import { type Codec, InvalidArgumentError } from "../../../sdk/index.ts";
-import { parseLimitedJson } from "../../../sdk/internal/json-fields.ts";
 import { type ConfigTree, isTree, type Path } from "../../config/config-tree.ts";
 import type { CanarySelector, ReleaseInfo } from "./release-types.ts";
 

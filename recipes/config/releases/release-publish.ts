@@ -1,7 +1,7 @@
 // Publishes a release: reads a snapshot, drafts and validates the values against it, and writes them in a transaction that
 // compares the snapshot. The caller may then wait for the rollout.
 
-import { toMs } from "../../../sdk/internal.ts";
+import { toMs } from "../../../sdk/for-recipes.ts";
 import type { ConfigIssue } from "../../config/config-error.ts";
 import { withOutcome } from "../../errors.ts";
 import {

@@ -3,9 +3,9 @@
 // The instance, not the publisher, times the bake and then says so. A canary that has crashed or is partitioned
 // therefore never passes, although its earlier report lasts until its lease expires.
 import { createHash } from "node:crypto";
-import type { Timer } from "../../../sdk/clock.ts";
+import { createDeferred, raceAbort } from "../../../lib/async/abort.ts";
+import type { Timer } from "../../../lib/time/clock.ts";
 import { type Client, ClosedError, type Compare, compare, type Op, op, QuorateError } from "../../../sdk/index.ts";
-import { createDeferred, raceAbort } from "../../../sdk/internal/abort.ts";
 import { type Warn, warnFor } from "../../../sdk/internal/warn.ts";
 import type { SourceOutcome } from "../../config/config-sources.ts";
 import { reasonOf, SessionLostError } from "../../errors.ts";

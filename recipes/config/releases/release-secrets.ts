@@ -4,8 +4,8 @@
 
 import { createHash, randomBytes } from "node:crypto";
 import { isDeepStrictEqual } from "node:util";
+import { parseLimitedJson } from "../../../lib/text/json-fields.ts";
 import { type Client, InvalidArgumentError } from "../../../sdk/index.ts";
-import { parseLimitedJson } from "../../../sdk/internal/json-fields.ts";
 import type { SourceProblem } from "../../config/config-sources.ts";
 import {
   type ConfigTree,

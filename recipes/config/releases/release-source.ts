@@ -2,8 +2,8 @@
 
 import { hostname } from "node:os";
 import { isDeepStrictEqual } from "node:util";
+import { maxJsonDepth } from "../../../lib/text/json-fields.ts";
 import { bytesCodec, type Client, InvalidArgumentError, QuorateError } from "../../../sdk/index.ts";
-import { maxJsonDepth } from "../../../sdk/internal/json-fields.ts";
 import { checkOptions } from "../../../sdk/internal/options.ts";
 import type { Config } from "../../config/config.ts";
 import {

@@ -2,8 +2,8 @@
 // `current`, so a publisher that is killed leaves a consistent state, and concurrent publishers cannot overwrite each
 // other.
 
+import { readFittingPage } from "../../../sdk/for-recipes.ts";
 import { type Client, type Compare, compare, type Op, type OpResults, op, QuorateError } from "../../../sdk/index.ts";
-import { readFittingPage } from "../../../sdk/internal.ts";
 import { PathPatterns } from "../../config/config-tree.ts";
 import { readTxn, retry, type WaitDeadline } from "../../internal/waiting.ts";
 import { noSecrets, remember, trim, withoutValues } from "./known-secrets.ts";

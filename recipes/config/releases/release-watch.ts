@@ -1,10 +1,10 @@
 // Waits for the instances of a configuration.
 
 import { isDeepStrictEqual } from "node:util";
+import { sleep } from "../../../lib/time/timers.ts";
+import { toMs } from "../../../sdk/for-recipes.ts";
 import { TimeoutError } from "../../../sdk/index.ts";
-import { sleep } from "../../../sdk/internal/clock.ts";
 import { warnFor } from "../../../sdk/internal/warn.ts";
-import { toMs } from "../../../sdk/internal.ts";
 import { reasonOf, waitTimeoutError } from "../../errors.ts";
 import { callSafely } from "../../internal/callbacks.ts";
 import { Condition } from "../../internal/condition.ts";

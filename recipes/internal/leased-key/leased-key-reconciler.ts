@@ -3,6 +3,7 @@
 // and an unknown outcome is resolved before the next write. Only the first write takes the key from another process.
 // Later ones wait until the key is free, so live processes never fight over it.
 
+import { isDenied } from "../../../sdk/for-recipes.ts";
 import {
   bytesCodec,
   ClosedError,
@@ -14,7 +15,6 @@ import {
   QuorateError,
 } from "../../../sdk/index.ts";
 import type { Warn } from "../../../sdk/internal/warn.ts";
-import { isDenied } from "../../../sdk/internal.ts";
 import { isUnconfirmed, reasonOf, SessionLostError } from "../../errors.ts";
 import { type LocalLock, tryAcquireLocalLock } from "../../ownership/session-keys.ts";
 import { throwIfNoLease } from "../../ownership/session-retry.ts";

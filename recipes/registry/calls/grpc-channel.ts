@@ -1,9 +1,9 @@
 // A grpc-js channel that balances, times out and retries calls itself. A name resolver cannot: it never sees a call,
 // and the retry policy of grpc-js has no timeout per attempt and cannot tell whether a call was sent.
 
-import { maxTimerMs, systemClock } from "../../../sdk/internal/clock.ts";
+import { maxTimerMs, systemClock } from "../../../lib/time/timers.ts";
+import { grpcStatus } from "../../../sdk/for-recipes.ts";
 import { checkOptions } from "../../../sdk/internal/options.ts";
-import { grpcStatus } from "../../../sdk/internal.ts";
 import type { ServiceEndpoint } from "../catalog/endpoint.ts";
 import { checkedService } from "../records/endpoint-record.ts";
 import { destinationOf, formatDestination } from "./destination.ts";

@@ -1,9 +1,9 @@
 // A request body, read ahead so that a small one can be sent again. Every body that is not made from a stream gets a
 // Content-Length, because some servers, such as WSGI's, read no body without one.
 
-import { type Timer } from "../../../sdk/clock.ts";
-import { raceAbort } from "../../../sdk/internal/abort.ts";
-import { systemClock } from "../../../sdk/internal/clock.ts";
+import { raceAbort } from "../../../lib/async/abort.ts";
+import { type Timer } from "../../../lib/time/clock.ts";
+import { systemClock } from "../../../lib/time/timers.ts";
 import type { ParsedRequest } from "./request.ts";
 import { formSizeOf, takeStaticBody } from "./request-size.ts";
 

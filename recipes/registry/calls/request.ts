@@ -1,6 +1,6 @@
 // Interprets the arguments of `fetch`. `Request` defines what they mean, but it creates a signal and a web stream, which
 // costs more than sending a small request. It is skipped for arguments that it would neither change nor reject.
-import { redactUrl } from "../../../sdk/internal/redact-url.ts";
+import { redactUrl } from "../../../lib/text/redact-url.ts";
 
 export interface ParsedRequest {
   readonly url: URL;

@@ -1,7 +1,8 @@
 // Maps host names to services, and limits how many services are watched.
+
+import { redactUrl } from "../../../lib/text/redact-url.ts";
 import { InvalidArgumentError } from "../../../sdk/index.ts";
 import { checkPositiveInteger } from "../../../sdk/internal/options.ts";
-import { redactUrl } from "../../../sdk/internal/redact-url.ts";
 import { checkedService } from "../records/endpoint-record.ts";
 import { type CallPolicy, type ResolverFactory, ServiceCaller } from "./service-caller.ts";
 

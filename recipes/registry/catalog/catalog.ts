@@ -1,8 +1,8 @@
 // All instances of all services, tracked with a single watch. Intended for gateways, DNS servers and dashboards.
 
+import { safeEmit } from "../../../lib/async/safe-emit.ts";
 import { bytesCodec, type CallOptions, type Client, type QuorateError, type WatchBatch } from "../../../sdk/index.ts";
 import { ContextEmitter } from "../../../sdk/internal/async-context.ts";
-import { safeEmit } from "../../../sdk/internal/safe-emit.ts";
 import { type Warn, warnFor } from "../../../sdk/internal/warn.ts";
 import { ListWatch } from "../../internal/list-watch.ts";
 import { mayBeEntry, type PersistentEntry, type RegistryEntry } from "../records/registry-entry.ts";

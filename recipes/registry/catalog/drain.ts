@@ -3,7 +3,7 @@
 // process watches: its endpoint key, or its status key while it is unhealthy or drained. Resolvers apply a request in
 // the endpoint key as soon as it is written. The process confirms by rewriting or deleting the key.
 
-import type { Timer } from "../../../sdk/clock.ts";
+import type { Timer } from "../../../lib/time/clock.ts";
 import { bytesCodec, type CallOptions, type Client, compare, type KeyValue, op } from "../../../sdk/index.ts";
 import { withOutcome } from "../../errors.ts";
 import { cleanupTimeoutMs, retry, waitForCluster } from "../../internal/waiting.ts";

@@ -1,9 +1,9 @@
 // Mirrors the stored instances of a service with a list and watch. Filtering and staleness policy belong to the
 // resolver.
 
+import { type InvalidEvent, RangeMirror } from "../../../sdk/for-recipes.ts";
 import type { Client, Codec, QuorateError, WatchBatch, WatchEvent } from "../../../sdk/index.ts";
 import type { Warn } from "../../../sdk/internal/warn.ts";
-import { type InvalidEvent, RangeMirror } from "../../../sdk/internal.ts";
 import { ListWatch, type ListWatchOptions } from "../../internal/list-watch.ts";
 import {
   type EndpointRecord,

@@ -1,7 +1,8 @@
 // Groups the keys of the registry by service. The store has no index of services, so they are derived from the records.
+
+import { mapInSlices } from "../../../lib/time/time-slice.ts";
+import { RangeMirror } from "../../../sdk/for-recipes.ts";
 import type { Client, KeyValue, WatchBatch } from "../../../sdk/index.ts";
-import { mapInSlices } from "../../../sdk/internal/time-slice.ts";
-import { RangeMirror } from "../../../sdk/internal.ts";
 import { placeKeyOf } from "../records/endpoint-record.ts";
 import { isRegistration, type RegistryEntry, toEntry } from "../records/registry-entry.ts";
 import { ServiceEntries } from "./service-entries.ts";

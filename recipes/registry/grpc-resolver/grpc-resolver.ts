@@ -1,11 +1,11 @@
 // A name resolver for @grpc/grpc-js: `new SomeClient("quorate:///billing", ...)`. The caller passes in the module,
 // because the resolver must be registered with the same copy of grpc-js that creates the channels.
 
-import type { Timer } from "../../../sdk/clock.ts";
+import type { Timer } from "../../../lib/time/clock.ts";
+import { grpcStatus } from "../../../sdk/for-recipes.ts";
 import { InvalidArgumentError } from "../../../sdk/index.ts";
 import { sharedState } from "../../../sdk/internal/copies.ts";
 import { checkOptions } from "../../../sdk/internal/options.ts";
-import { grpcStatus } from "../../../sdk/internal.ts";
 import { checkClient } from "../../internal/check-client.ts";
 import { connectionError } from "../../internal/waiting.ts";
 import { destinationOf, formatDestination } from "../calls/destination.ts";

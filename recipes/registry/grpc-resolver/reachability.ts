@@ -1,7 +1,7 @@
 // Finds the instances that accept no connections. grpc-js reports that a connection has failed, but not which one, and
 // a channel cannot fail over to a zone that is not in its list.
 import { connect } from "node:net";
-import type { Clock, Timer } from "../../../sdk/clock.ts";
+import type { Clock, Timer } from "../../../lib/time/clock.ts";
 import { formatDestination } from "../calls/destination.ts";
 
 /** The `SubchannelAddress` type of grpc-js. */

@@ -3,15 +3,15 @@
 
 import { isIP } from "node:net";
 import { hostname } from "node:os";
+import { raceAbort } from "../../../lib/async/abort.ts";
+import { safeEmit } from "../../../lib/async/safe-emit.ts";
+import { keepAliveDuring, sleep } from "../../../lib/time/timers.ts";
+import { toMs } from "../../../sdk/for-recipes.ts";
 import type { QuorateError } from "../../../sdk/index.ts";
 import { type CallOptions, type Client, type Duration, InvalidArgumentError } from "../../../sdk/index.ts";
-import { raceAbort } from "../../../sdk/internal/abort.ts";
 import { ContextEmitter } from "../../../sdk/internal/async-context.ts";
-import { keepAliveDuring, sleep } from "../../../sdk/internal/clock.ts";
 import type { Job } from "../../../sdk/internal/guarded-work.ts";
-import { safeEmit } from "../../../sdk/internal/safe-emit.ts";
 import { warnFor } from "../../../sdk/internal/warn.ts";
-import { toMs } from "../../../sdk/internal.ts";
 import { Election, type Leadership } from "../../election/election.ts";
 import { BackgroundTask } from "../../internal/background.ts";
 import { Catalog } from "../../registry/catalog/catalog.ts";

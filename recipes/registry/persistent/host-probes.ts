@@ -1,9 +1,9 @@
 // Runs the probes whose `runOn` names this host. No other host can take them over, so there is no election, and a result
 // is a heartbeat: if this host fails, the result expires and its instances turn critical.
 import { isIPv6, SocketAddress } from "node:net";
-import { type Timer } from "../../../sdk/clock.ts";
-import { repeat } from "../../../sdk/internal/clock.ts";
-import { listInterfaces } from "../../../sdk/internal/own-address.ts";
+import { listInterfaces } from "../../../lib/net/own-address.ts";
+import { type Timer } from "../../../lib/time/clock.ts";
+import { repeat } from "../../../lib/time/timers.ts";
 import { reasonOf } from "../../errors.ts";
 import type { Catalog } from "../../registry/catalog/catalog.ts";
 import { type Check, hostProbeTtlMs, ttlOf } from "../../registry/records/check-options.ts";

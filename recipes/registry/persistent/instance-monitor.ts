@@ -1,8 +1,8 @@
 // The elected checker's work for one persistent instance: runs its probes, stores changed results, repairs its endpoint
 // key, and removes it after `deregisterAfter`.
 
-import { type Timer } from "../../../sdk/clock.ts";
-import { maxTimerMs } from "../../../sdk/internal/clock.ts";
+import { type Timer } from "../../../lib/time/clock.ts";
+import { maxTimerMs } from "../../../lib/time/timers.ts";
 import type { Warn } from "../../../sdk/internal/warn.ts";
 import type { Leadership } from "../../election/election.ts";
 import { BackgroundTask } from "../../internal/background.ts";

@@ -1,7 +1,8 @@
 // Instances that stay registered without a process of their own, such as a database.
+
+import { randomUuid } from "../../../lib/random.ts";
 import { type CallOptions, type Client, InvalidArgumentError, QuorateError } from "../../../sdk/index.ts";
 import { checkChoice, checkOptions } from "../../../sdk/internal/options.ts";
-import { randomUuid } from "../../../sdk/internal/random.ts";
 import { readFromCluster, retry, waitForCluster } from "../../internal/waiting.ts";
 import { advertisedAddress } from "../../registry/records/address.ts";
 import {

@@ -8,8 +8,8 @@ import { connect as connectHttp2, type IncomingHttpHeaders } from "node:http2";
 import { request as httpsRequest } from "node:https";
 import { connect, isIP, isIPv6 } from "node:net";
 import { type ConnectionOptions, connect as connectTls } from "node:tls";
-import { dialsOwnMachine } from "../../../sdk/internal/loopback.ts";
-import { serverNameOptions } from "../../../sdk/internal/server-name.ts";
+import { dialsOwnMachine } from "../../../lib/net/loopback.ts";
+import { serverNameOptions } from "../../../lib/net/server-name.ts";
 import { type CheckFields, describeTarget, type ProbeTarget, targetOf } from "../../registry/records/check-options.ts";
 import type { ProbeAllowList } from "./allow-list.ts";
 

@@ -1,8 +1,8 @@
 // Validation and parsing of the addresses that instances advertise.
 import { isIPv6 } from "node:net";
+import { isWildcard, listInterfaces } from "../../../lib/net/own-address.ts";
+import { redactUrl } from "../../../lib/text/redact-url.ts";
 import { InvalidArgumentError } from "../../../sdk/index.ts";
-import { isWildcard, listInterfaces } from "../../../sdk/internal/own-address.ts";
-import { redactUrl } from "../../../sdk/internal/redact-url.ts";
 
 /**
  * Returns the normalized address of an instance: `host`, `host:port` (IPv6 hosts in brackets) or `unix:PATH`.

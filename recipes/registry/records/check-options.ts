@@ -3,11 +3,11 @@
 
 import { validateHeaderName, validateHeaderValue } from "node:http";
 import { isIP } from "node:net";
+import { dialsOwnMachine } from "../../../lib/net/loopback.ts";
+import { toMs } from "../../../sdk/for-recipes.ts";
 import { type Duration, type DurationString, InvalidArgumentError } from "../../../sdk/index.ts";
-import { dialsOwnMachine } from "../../../sdk/internal/loopback.ts";
 import { checkChoice, checkOptions } from "../../../sdk/internal/options.ts";
 import { ttlToMs } from "../../../sdk/internal/ttl.ts";
-import { toMs } from "../../../sdk/internal.ts";
 import { reasonOf } from "../../errors.ts";
 import { splitAddress } from "./address.ts";
 

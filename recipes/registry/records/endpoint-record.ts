@@ -11,9 +11,10 @@
 //
 // Service names can nest: the instances of `user/admin` are also under `user/`. Permissions apply to keys, so the key
 // alone decides the service; see `serviceOf`.
+
+import { checkJsonDepth, parseLimitedJson } from "../../../lib/text/json-fields.ts";
+import { validate } from "../../../sdk/for-recipes.ts";
 import { type Codec, InvalidArgumentError, type StandardSchema } from "../../../sdk/index.ts";
-import { checkJsonDepth, parseLimitedJson } from "../../../sdk/internal/json-fields.ts";
-import { validate } from "../../../sdk/internal.ts";
 import { checkEnvoySettings } from "./envoy-settings.ts";
 
 /** Identifies the process that wrote a record. Absent from records of other client libraries. */

@@ -1,7 +1,8 @@
 // How Envoy calls a service. The settings are the metadata fields `envoy-*` of its instances. They are flat strings, so
 // that every way to register can set them, including the `Meta` of the Consul API.
+
+import { toMs } from "../../../sdk/for-recipes.ts";
 import { type Duration, InvalidArgumentError } from "../../../sdk/index.ts";
-import { toMs } from "../../../sdk/internal.ts";
 
 /** What the requests that go to the same instance have in common. */
 export type Affinity = "cookie" | "source-ip" | `header:${string}`;

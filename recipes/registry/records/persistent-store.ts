@@ -2,6 +2,7 @@
 // only while the instance is routable, and is written in the same transaction as the change that makes it so. Every
 // transaction compares all the keys that it was computed from, so a late write cannot revive a removed instance.
 
+import { isDenied } from "../../../sdk/for-recipes.ts";
 import {
   bytesCodec,
   type Client,
@@ -12,7 +13,6 @@ import {
   op,
   QuorateError,
 } from "../../../sdk/index.ts";
-import { isDenied } from "../../../sdk/internal.ts";
 import type { Leadership } from "../../election/election.ts";
 import { backoff } from "../../internal/waiting.ts";
 import { warningWeightOf } from "./check-options.ts";

@@ -1,7 +1,7 @@
 // Classifies the keys under a registry prefix, which may also hold any other data.
 
+import { formatLeaseId } from "../../../sdk/for-recipes.ts";
 import type { KeyValue } from "../../../sdk/index.ts";
-import { formatLeaseId } from "../../../sdk/internal.ts";
 import {
   type EndpointRecord,
   instancePrefix,

@@ -1,11 +1,11 @@
 // Runs an instance's health check periodically and decides whether the instance is healthy.
 
-import { type Clock } from "../../../sdk/clock.ts";
+import { raceAbort } from "../../../lib/async/abort.ts";
+import { type Clock } from "../../../lib/time/clock.ts";
+import { sleep } from "../../../lib/time/timers.ts";
+import { toMs } from "../../../sdk/for-recipes.ts";
 import type { Duration } from "../../../sdk/index.ts";
-import { raceAbort } from "../../../sdk/internal/abort.ts";
-import { sleep } from "../../../sdk/internal/clock.ts";
 import { checkOptions } from "../../../sdk/internal/options.ts";
-import { toMs } from "../../../sdk/internal.ts";
 import { anySignal } from "../../internal/waiting.ts";
 import { checkThreshold } from "../records/check-options.ts";
 

@@ -1,9 +1,9 @@
 // Warns of a registration that is stored, but that callers cannot use.
 
-import { type Clock, type Timer } from "../../../sdk/clock.ts";
-import { repeat } from "../../../sdk/internal/clock.ts";
-import { isLoopbackHost } from "../../../sdk/internal/loopback.ts";
-import { listInterfaces } from "../../../sdk/internal/own-address.ts";
+import { isLoopbackHost } from "../../../lib/net/loopback.ts";
+import { listInterfaces } from "../../../lib/net/own-address.ts";
+import { type Clock, type Timer } from "../../../lib/time/clock.ts";
+import { repeat } from "../../../lib/time/timers.ts";
 import type { Warn } from "../../../sdk/internal/warn.ts";
 import { splitAddress } from "../records/address.ts";
 

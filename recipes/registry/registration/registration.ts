@@ -1,6 +1,11 @@
 // A registered service instance. Unlike a lock, a registration is restored automatically after an outage.
 
-import { type Timer } from "../../../sdk/clock.ts";
+import { raceAbort } from "../../../lib/async/abort.ts";
+import { safeEmit } from "../../../lib/async/safe-emit.ts";
+import { randomUuid } from "../../../lib/random.ts";
+import { type Timer } from "../../../lib/time/clock.ts";
+import { timeoutSignal } from "../../../lib/time/timers.ts";
+import { toMs } from "../../../sdk/for-recipes.ts";
 import {
   AbortError,
   type CallOptions,
@@ -9,14 +14,9 @@ import {
   QuorateError,
   TimeoutError,
 } from "../../../sdk/index.ts";
-import { raceAbort } from "../../../sdk/internal/abort.ts";
 import { ContextEmitter } from "../../../sdk/internal/async-context.ts";
-import { timeoutSignal } from "../../../sdk/internal/clock.ts";
 import { checkOptions } from "../../../sdk/internal/options.ts";
-import { randomUuid } from "../../../sdk/internal/random.ts";
-import { safeEmit } from "../../../sdk/internal/safe-emit.ts";
 import { type Warn, warnFor } from "../../../sdk/internal/warn.ts";
-import { toMs } from "../../../sdk/internal.ts";
 import { registrationChannel } from "../../diagnostics.ts";
 import { reasonOf, toQuorateError, waitTimeoutError, withOutcome } from "../../errors.ts";
 import { type Authorship, LeasedKeyReconciler } from "../../internal/leased-key/leased-key-reconciler.ts";

@@ -7,10 +7,10 @@
 import { createHash } from "node:crypto";
 import { readdir, stat, utimes } from "node:fs/promises";
 import { dirname, join } from "node:path";
-import { type Timer } from "../../../sdk/clock.ts";
+import { readFileIfExists, replaceFile } from "../../../lib/files/atomic-file.ts";
+import { type Timer } from "../../../lib/time/clock.ts";
+import { repeat, sleep, systemClock } from "../../../lib/time/timers.ts";
 import type { Codec } from "../../../sdk/index.ts";
-import { readFileIfExists, replaceFile } from "../../../sdk/internal/atomic-file.ts";
-import { repeat, sleep, systemClock } from "../../../sdk/internal/clock.ts";
 import type { Warn } from "../../../sdk/internal/warn.ts";
 import { reasonOf } from "../../errors.ts";
 import { addressesOf, type StoredInstance } from "../catalog/endpoint.ts";

@@ -2,11 +2,11 @@
 // and about to register again. If a process has died instead, another service can take its address, so the other
 // services are watched meanwhile.
 
-import { type Clock } from "../../../sdk/clock.ts";
+import { onAbort } from "../../../lib/async/abort.ts";
+import { type Clock } from "../../../lib/time/clock.ts";
+import { sleep } from "../../../lib/time/timers.ts";
 import type { Client } from "../../../sdk/index.ts";
-import { onAbort } from "../../../sdk/internal/abort.ts";
 import { runDetached } from "../../../sdk/internal/async-context.ts";
-import { sleep } from "../../../sdk/internal/clock.ts";
 import { sharedState } from "../../../sdk/internal/copies.ts";
 import { Catalog, type CatalogChange } from "../catalog/catalog.ts";
 import type { ServiceEndpoint } from "../catalog/endpoint.ts";

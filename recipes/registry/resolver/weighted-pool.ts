@@ -2,7 +2,7 @@
 // rings are visited as if all their members had the ring's largest weight, and a lighter member skips some of its turns,
 // but fewer than half. A pick thus costs one step for each magnitude, however many candidates and weights there are.
 
-import type { Random } from "../../../sdk/internal/random.ts";
+import type { Random } from "../../../lib/random.ts";
 import { magnitudeOf, type PickCandidate, type Pool, removeUnordered, type Seat } from "./pool.ts";
 
 /** The first pick by weight is accurate to one part in this many. */

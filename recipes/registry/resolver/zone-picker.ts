@@ -1,5 +1,5 @@
 // Picks an endpoint in two steps: a zone by its share of the calls, and then an endpoint there with the strategy.
-import type { Random } from "../../../sdk/internal/random.ts";
+import type { Random } from "../../../lib/random.ts";
 import { type Hashed, rendezvous, seedOf } from "./hash-pool.ts";
 import { sharesOf } from "./locality.ts";
 import type { Candidate, Picker } from "./pick.ts";

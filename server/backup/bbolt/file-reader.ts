@@ -1,6 +1,6 @@
 // Reads the buckets and rows of a bbolt file in key order, one page at a time. The file is untrusted: every page is
 // validated, and errors include the page ID.
-import type { DiskFile } from "../../lib/disk.ts";
+import type { DiskFile } from "../../../lib/files/disk.ts";
 import {
   bucketFlag,
   bucketHeaderBytes,

@@ -1,6 +1,6 @@
 // Computes the hashes that etcd reports for a database: `snapshot status`, `hashkv` and the Hash RPC.
-import { byteStringFrom, compareKeys } from "../../lib/byte-string.ts";
-import { crc32c, joinCrc32c } from "../../lib/crc32c.ts";
+import { byteStringFrom, compareKeys } from "../../../lib/bytes/byte-string.ts";
+import { crc32c, joinCrc32c } from "../../../lib/bytes/crc32c.ts";
 import type { BboltReader, FileRow } from "./file-reader.ts";
 import type { BucketsWriter, BucketWriter } from "./file-writer.ts";
 import { compactRevisionOf, decodeChangeKey, keyOfKeyValue } from "./rows.ts";

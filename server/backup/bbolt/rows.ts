@@ -1,7 +1,7 @@
 // The parts of etcd's database schema that snapshots use: bucket names and the formats of keys and values. Integers in
 // keys are big-endian.
-import { maxVarint64Bytes, maxVarintBytes, putUint32, putVarint, putVarint64 } from "../../lib/wire/wire-put.ts";
-import { WireReader } from "../../lib/wire/wire-reader.ts";
+import { maxVarint64Bytes, maxVarintBytes, putUint32, putVarint, putVarint64 } from "../../../lib/bytes/wire-put.ts";
+import { WireReader } from "../../../lib/bytes/wire-reader.ts";
 import { type BboltReader, CorruptFileError } from "./file-reader.ts";
 
 /** All buckets. etcd's own snapshots contain every one of them, even if it is empty. */

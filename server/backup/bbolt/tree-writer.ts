@@ -1,6 +1,6 @@
 // Bulk-loads a B+tree from sorted rows, bottom-up, filling each page before starting the next. It buffers one leaf and
 // two pages per level, so memory use barely depends on the size of the tree.
-import { putBytes, putRange } from "../../lib/wire/wire-put.ts";
+import { putBytes, putRange } from "../../../lib/bytes/wire-put.ts";
 import { bucketFlag, elementBytes, pageFlags, pageHeaderBytes, putPageHeader, putUint64 } from "./page-layout.ts";
 
 /** Receives pages. Page IDs are assigned in write order. */

@@ -1,5 +1,5 @@
 // Configuration of a Raft node, its defaults and its validation.
-import type { Random } from "../../lib/random.ts";
+import type { Random } from "../../../lib/seeded-random.ts";
 import { membersOf, normalizeConfState } from "./conf-change.ts";
 import type { LogReader } from "./log-reader.ts";
 import type { ConfState, HardState, MemberId, SnapshotMeta } from "./types.ts";

@@ -1,6 +1,6 @@
 // Rules for proposing and applying configuration changes; conf-change.ts defines which changes are valid. A
 // configuration takes effect when its entry is applied, not when it is appended. See DESIGN.md.
-import { assert } from "../../lib/assert.ts";
+import { assert } from "../../../lib/assert.ts";
 import { changeConfiguration, membersOf } from "./conf-change.ts";
 import { decodeConfChange } from "./conf-change-codec.ts";
 import type { ProposalRejection } from "./message.ts";

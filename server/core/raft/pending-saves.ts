@@ -1,5 +1,5 @@
 // Tracks saves that are in progress, and what each of them makes durable when it is acknowledged.
-import { assert } from "../../lib/assert.ts";
+import { assert } from "../../../lib/assert.ts";
 import type { HardState } from "./types.ts";
 
 /** The state that an acknowledgement made durable. */

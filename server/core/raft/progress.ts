@@ -1,6 +1,6 @@
 // The leader's view of one follower's log, and the flow control for it. All transitions between the three states are in
 // this file; DESIGN.md has a diagram.
-import { assert } from "../../lib/assert.ts";
+import { assert } from "../../../lib/assert.ts";
 import { Inflights } from "./inflights.ts";
 import type { MemberId } from "./types.ts";
 

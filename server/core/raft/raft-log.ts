@@ -1,6 +1,6 @@
 // The Raft log: the durable part, read through `LogReader`, followed by the unstable tail, with the committed, applying
 // and applied indexes. Independent of roles and quorums.
-import { assert } from "../../lib/assert.ts";
+import { assert } from "../../../lib/assert.ts";
 import type { LogGap, LogReader } from "./log-reader.ts";
 import { PendingSaves } from "./pending-saves.ts";
 import type { Save } from "./ready.ts";

@@ -1,6 +1,6 @@
 // The public interface of a Raft node. Input arrives through its methods, and output is collected with `ready()`.
 // Synchronous and deterministic: the same calls and the same random source produce the same output.
-import { assertSafeInteger } from "../../lib/assert.ts";
+import { assertSafeInteger } from "../../../lib/assert.ts";
 import type { ConfChange } from "./conf-change.ts";
 import { encodeConfChange } from "./conf-change-codec.ts";
 import type { RaftConfig } from "./config.ts";

@@ -1,5 +1,5 @@
 // The leader's handling of proposals, follower responses and ticks.
-import { assert } from "../../lib/assert.ts";
+import { assert } from "../../../lib/assert.ts";
 import { checkConfChange, maybeStepDown } from "./membership.ts";
 import type {
   AppendAcceptedMessage,

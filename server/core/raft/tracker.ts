@@ -1,5 +1,5 @@
 // Tracks the current configuration, each member's progress and the votes, and computes quorums over them.
-import { assert } from "../../lib/assert.ts";
+import { assert } from "../../../lib/assert.ts";
 import { membersOf, normalizeConfState } from "./conf-change.ts";
 import { Progress } from "./progress.ts";
 import { majorityReached, majorityVote, type VoteResult } from "./quorum.ts";

@@ -1,6 +1,6 @@
 // The tail of the log that is not yet known to be durable: entries and possibly a snapshot. They are returned for
 // saving and dropped once the save is acknowledged.
-import { assert } from "../../lib/assert.ts";
+import { assert } from "../../../lib/assert.ts";
 import { type Entry, entrySizeBytes, type SnapshotMeta } from "./types.ts";
 
 /**

@@ -1,7 +1,8 @@
 // The wall clock that proposals are stamped with. It is this member's own, unless the other members outvote it, so in a
 // cluster of three or more one wrong clock does not affect the recorded times.
-import type { Clock } from "../../../sdk/clock.ts";
-import type { Logger } from "../../lib/logger.ts";
+
+import type { Logger } from "../../../lib/log/logger.ts";
+import type { Clock } from "../../../lib/time/clock.ts";
 
 export interface ClusterClockOptions {
   readonly clock: Pick<Clock, "nowMs" | "wallMs">;

@@ -1,5 +1,5 @@
 // Latency histograms by command kind, labelled with etcd's names for its Raft requests.
-import { type MetricLabels, type Metrics, OutcomeDurations } from "../../lib/metrics/metrics.ts";
+import { type MetricLabels, type Metrics, OutcomeDurations } from "../../../lib/metrics.ts";
 import type { Command } from "../state/command.ts";
 
 type Kind = Command["kind"];

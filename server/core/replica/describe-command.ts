@@ -1,6 +1,6 @@
 // Describes commands for the audit log and for slow-request warnings. The result never contains a value or a secret.
-import type { ByteString } from "../../lib/byte-string.ts";
-import type { LogFields } from "../../lib/logger.ts";
+import type { ByteString } from "../../../lib/bytes/byte-string.ts";
+import type { LogFields } from "../../../lib/log/logger.ts";
 import type { Command, Operation, TxnOperation } from "../state/command.ts";
 import { type KeyRange, rangeEndOf, startOf } from "../state/key-range.ts";
 import type { OperationResult } from "../state/outcome.ts";

@@ -3,9 +3,10 @@
 //
 // The disk counts as full while there is still space for the reserve, so a store that fills its own disk stops in time.
 // The reserve file protects that space from other processes, and is deleted when the space is needed.
-import type { Clock } from "../../../sdk/clock.ts";
-import type { Disk } from "../../lib/disk.ts";
-import type { Logger } from "../../lib/logger.ts";
+
+import type { Disk } from "../../../lib/files/disk.ts";
+import type { Logger } from "../../../lib/log/logger.ts";
+import type { Clock } from "../../../lib/time/clock.ts";
 import type { Backend } from "../storage/backend.ts";
 import { ReserveFile } from "../wal/reserve-file.ts";
 

@@ -1,6 +1,6 @@
 // Errors of this member's replica. Unlike a StateError, they are local and say nothing about the replicated state.
 // services/grpc/errors.ts maps them to gRPC statuses.
-import { CodedError } from "../../lib/coded-error.ts";
+import { CodedError } from "../../../lib/coded-error.ts";
 import type { ProposalRejection } from "../raft/message.ts";
 import { StorageError } from "../storage/backend.ts";
 

@@ -1,7 +1,8 @@
 // Counts heartbeats that the leader sent late. As in etcd, late means more than two intervals after the previous
 // heartbeat to the same member.
-import type { Clock } from "../../../sdk/clock.ts";
-import type { Counter, Metrics } from "../../lib/metrics/metrics.ts";
+
+import type { Counter, Metrics } from "../../../lib/metrics.ts";
+import type { Clock } from "../../../lib/time/clock.ts";
 import type { HeartbeatMessage } from "../raft/message.ts";
 
 export class HeartbeatMonitor {

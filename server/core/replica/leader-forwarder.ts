@@ -1,8 +1,8 @@
 // Handles requests that only the leader can serve: lease renewal, lease TTL and learner promotion. Followers forward
 // them to the leader, and retry if the leader changes.
 
-import type { Clock } from "../../../sdk/clock.ts";
-import { sleep } from "../../lib/sleep.ts";
+import type { Clock } from "../../../lib/time/clock.ts";
+import { sleep } from "../../../lib/time/sleep.ts";
 import type { RoleState } from "../raft/types.ts";
 import { StateError, type StateErrorCode, stateErrorCodes } from "../state/errors.ts";
 import { ReplicaError, type ReplicaErrorCode } from "./errors.ts";

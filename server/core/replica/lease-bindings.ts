@@ -4,10 +4,11 @@
 // bindings through the log: each one starts with a checkpoint of the lease's full TTL, and any later checkpoint of that
 // lease voids it. Every release applies checkpoints, so this needs no feature version. In doubt a binding is void, because
 // a live client then binds again, and the TTL covers a dead one.
-import type { Clock } from "../../../sdk/clock.ts";
-import type { Logger } from "../../lib/logger.ts";
-import type { Counter, Metrics } from "../../lib/metrics/metrics.ts";
-import { sleep } from "../../lib/sleep.ts";
+
+import type { Logger } from "../../../lib/log/logger.ts";
+import type { Counter, Metrics } from "../../../lib/metrics.ts";
+import type { Clock } from "../../../lib/time/clock.ts";
+import { sleep } from "../../../lib/time/sleep.ts";
 import type { RoleState } from "../raft/types.ts";
 import type { Principal } from "../state/auth/auth-command.ts";
 import type { LeaseCheckpoint } from "../state/command.ts";

@@ -5,10 +5,10 @@
 // Lease time is the process's monotonic time minus the periods in which the process was paused. Keepalives sent during
 // a pause are still unread in the sockets, and a lease must not expire because of that.
 
-import type { Clock, Timer } from "../../../sdk/clock.ts";
-import { Heap } from "../../../sdk/internal/heap.ts";
-import type { Logger } from "../../lib/logger.ts";
-import type { Counter, Metrics } from "../../lib/metrics/metrics.ts";
+import { Heap } from "../../../lib/collections/heap.ts";
+import type { Logger } from "../../../lib/log/logger.ts";
+import type { Counter, Metrics } from "../../../lib/metrics.ts";
+import type { Clock, Timer } from "../../../lib/time/clock.ts";
 import type { RoleState } from "../raft/types.ts";
 import type { LeaseCheckpoint } from "../state/command.ts";
 import type { Lease, LeaseStore } from "../state/lease/lease-store.ts";

@@ -1,10 +1,11 @@
 // Monitors this member's storage. If it is full or stalled, reports that, transfers leadership to a healthier member,
 // and raises the cluster's NOSPACE alarm if the other members cannot continue alone. See "Full and stalled disks" in
 // DESIGN.md.
-import type { Clock, Timer } from "../../../sdk/clock.ts";
-import type { Logger } from "../../lib/logger.ts";
-import type { Gauge, Metrics } from "../../lib/metrics/metrics.ts";
-import { raceTimeout } from "../../lib/sleep.ts";
+
+import type { Logger } from "../../../lib/log/logger.ts";
+import type { Gauge, Metrics } from "../../../lib/metrics.ts";
+import type { Clock, Timer } from "../../../lib/time/clock.ts";
+import { raceTimeout } from "../../../lib/time/sleep.ts";
 import type { RawNode } from "../raft/raw-node.ts";
 import type { Status } from "../raft/status.ts";
 import type { Alarm } from "../state/command.ts";

@@ -1,5 +1,5 @@
 // Updates the counters of KV and lease operations for applied commands.
-import type { Counter, Metrics } from "../../lib/metrics/metrics.ts";
+import type { Counter, Metrics } from "../../../lib/metrics.ts";
 import type { CommandResult, OperationResult } from "../state/outcome.ts";
 
 export class OperationCounts {

@@ -1,9 +1,10 @@
 // The replica's dependencies and settings, and the command types that it accepts.
-import type { Clock } from "../../../sdk/clock.ts";
-import type { Disk } from "../../lib/disk.ts";
-import type { Logger } from "../../lib/logger.ts";
-import type { Metrics } from "../../lib/metrics/metrics.ts";
-import type { Random } from "../../lib/random.ts";
+
+import type { Disk } from "../../../lib/files/disk.ts";
+import type { Logger } from "../../../lib/log/logger.ts";
+import type { Metrics } from "../../../lib/metrics.ts";
+import type { Random } from "../../../lib/seeded-random.ts";
+import type { Clock } from "../../../lib/time/clock.ts";
 import type { RaftOptions } from "../raft/config.ts";
 import type { ConfState, RoleState } from "../raft/types.ts";
 import type { Command, MembershipCommand } from "../state/command.ts";

@@ -1,7 +1,8 @@
 // Implements linearizable reads: waits until this member has applied every write that was acknowledged before the read
 // started (Raft dissertation §6.4). Reads in the same event loop turn share one round trip to a quorum.
-import type { Clock, Timer } from "../../../sdk/clock.ts";
-import type { Counter, Metrics } from "../../lib/metrics/metrics.ts";
+
+import type { Counter, Metrics } from "../../../lib/metrics.ts";
+import type { Clock, Timer } from "../../../lib/time/clock.ts";
 import type { RawNode } from "../raft/raw-node.ts";
 import type { ReadState } from "../raft/ready.ts";
 import { ReplicaError } from "./errors.ts";

@@ -1,7 +1,7 @@
 // Drives Raft: takes each `Ready` and processes it in the order that the contract requires. Messages that depend on a
 // save are sent once it is durable, all others immediately, and committed entries go to the apply loop. The proposals
 // of one event loop turn are batched into one save.
-import type { Clock, Timer } from "../../../sdk/clock.ts";
+import type { Clock, Timer } from "../../../lib/time/clock.ts";
 import type { Message, ProposeMessage, SnapshotMessage } from "../raft/message.ts";
 import { queueAfterAppend } from "../raft/messages-after-append.ts";
 import type { RawNode } from "../raft/raw-node.ts";

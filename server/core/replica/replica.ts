@@ -1,7 +1,7 @@
 // One replica of the replicated state machine. Wires up the components in this directory and exposes the operations
 // that the services use. The logic is in the components.
 
-import type { Counter } from "../../lib/metrics/metrics.ts";
+import type { Counter } from "../../../lib/metrics.ts";
 import { RawNode } from "../raft/raw-node.ts";
 import type { Entry, RoleState, SnapshotMeta } from "../raft/types.ts";
 import { type Principal, systemUser } from "../state/auth/auth-command.ts";

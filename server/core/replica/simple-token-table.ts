@@ -1,8 +1,8 @@
 // The simple auth tokens that are valid on this member. Every member learns of each token through the log and tracks
 // its idle time locally. Tokens are not persisted: after a restart, clients authenticate again.
 
-import type { Clock, Timer } from "../../../sdk/clock.ts";
-import type { ByteString } from "../../lib/byte-string.ts";
+import type { ByteString } from "../../../lib/bytes/byte-string.ts";
+import type { Clock, Timer } from "../../../lib/time/clock.ts";
 import type { CommandResult } from "../state/outcome.ts";
 
 export interface SimpleToken {

@@ -2,8 +2,8 @@
 //
 // The alarm does not record its cause, and an operator can activate it too. An empty marker file for each cause, which
 // needs no free block, tells them apart across restarts.
-import type { Disk } from "../../lib/disk.ts";
-import type { Logger } from "../../lib/logger.ts";
+import type { Disk } from "../../../lib/files/disk.ts";
+import type { Logger } from "../../../lib/log/logger.ts";
 import type { AlarmTable } from "../state/cluster/alarm-table.ts";
 import type { Alarm } from "../state/command.ts";
 

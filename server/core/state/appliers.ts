@@ -1,7 +1,7 @@
 // The appliers: one function per command kind, which applies that command to the state.
 
-import { InvariantError } from "../../lib/assert.ts";
-import type { ByteString } from "../../lib/byte-string.ts";
+import { InvariantError } from "../../../lib/assert.ts";
+import type { ByteString } from "../../../lib/bytes/byte-string.ts";
 import { applyPut, checkPut, deleteVersion } from "./apply-kv.ts";
 import { checkTxnPath, chooseTxnPath, runTxnPath, type TxnState, writesOf } from "./apply-txn.ts";
 import { applyAuth } from "./auth/apply-auth.ts";

@@ -4,7 +4,7 @@
 // All comparisons and validation, including those of nested txns, use the state before any write. That makes a txn
 // atomic without rollback. As in etcd, the comparisons of a nested txn do not see the outer txn's writes, but its
 // operations do.
-import type { ByteString } from "../../lib/byte-string.ts";
+import type { ByteString } from "../../../lib/bytes/byte-string.ts";
 import { applyDeleteRange, applyPut, checkPutOfTxn, type KeyValueState, writeRows } from "./apply-kv.ts";
 import type { Compare, CompareOperand, CompareResult, Operation, RangeOperation, TxnOperation } from "./command.ts";
 import { StateError } from "./errors.ts";

@@ -1,6 +1,6 @@
 // Rows that consist of a CRC-32 followed by a message. The checksum covers key and message and is verified on read.
-import type { ByteString } from "../../lib/byte-string.ts";
-import { crc32, crc32OfByteString } from "../../lib/crc32.ts";
+import type { ByteString } from "../../../lib/bytes/byte-string.ts";
+import { crc32, crc32OfByteString } from "../../../lib/bytes/crc32.ts";
 import type { TableName } from "../storage/tables.ts";
 import { CorruptRecordError } from "./errors.ts";
 

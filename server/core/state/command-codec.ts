@@ -11,6 +11,11 @@
 // match the applied entry to its waiting client. This is an on-disk format: never renumber a kind, and add a new
 // feature version (feature-version.ts) for a new one.
 
+import { assert } from "../../../lib/assert.ts";
+import { asBuffer, type ByteString, byteStringFrom, bytesOf, writeByteString } from "../../../lib/bytes/byte-string.ts";
+import { readUint48 } from "../../../lib/bytes/wire-get.ts";
+import { putUint48 } from "../../../lib/bytes/wire-put.ts";
+import { WireReader } from "../../../lib/bytes/wire-reader.ts";
 import {
   AlarmCommand,
   FeatureVersionCommand,
@@ -25,11 +30,6 @@ import {
   RevisionBumpCommand,
   SettingChangeCommand,
 } from "../../../proto/gen/quoratepb/command.ts";
-import { assert } from "../../lib/assert.ts";
-import { asBuffer, type ByteString, byteStringFrom, bytesOf, writeByteString } from "../../lib/byte-string.ts";
-import { readUint48 } from "../../lib/wire/wire-get.ts";
-import { putUint48 } from "../../lib/wire/wire-put.ts";
-import { WireReader } from "../../lib/wire/wire-reader.ts";
 import type { Principal } from "./auth/auth-command.ts";
 import { decodeAuthCommand, encodeAuthCommand } from "./auth/auth-command-codec.ts";
 import type { AlarmType, Command, MembershipCommand } from "./command.ts";

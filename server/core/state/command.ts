@@ -1,6 +1,6 @@
 // Commands that change the replicated state, and the operations of a txn. They are plain values, decoded by
 // request-codec.ts and command-codec.ts and applied by state-machine.ts.
-import type { ByteString } from "../../lib/byte-string.ts";
+import type { ByteString } from "../../../lib/bytes/byte-string.ts";
 import type { AuthCommand } from "./auth/auth-command.ts";
 import type { Member } from "./cluster/member-codec.ts";
 import type { KeyRange } from "./key-range.ts";

@@ -1,8 +1,8 @@
 // Errors of the state machine. A StateError is a deterministic outcome: every member that applies the command gets the
 // same one. Only services/grpc/errors.ts maps them to gRPC status codes and messages.
 
-import type { ByteString } from "../../lib/byte-string.ts";
-import { CodedError } from "../../lib/coded-error.ts";
+import type { ByteString } from "../../../lib/bytes/byte-string.ts";
+import { CodedError } from "../../../lib/coded-error.ts";
 
 export { CorruptRecordError } from "../storage/backend.ts";
 

@@ -2,8 +2,8 @@
 // immediate, while the rows are removed in steps. Other commands are applied in between. If one of them writes a key
 // that the delete has not reached, that key is removed ahead of its turn, but its event is still written in key order.
 // The delete's events therefore do not depend on the interleaving, and all members reach the same state.
-import { type ByteString, endOfPrefix } from "../../lib/byte-string.ts";
-import { OrderedMap } from "../../lib/collections/ordered-map.ts";
+import { type ByteString, endOfPrefix } from "../../../lib/bytes/byte-string.ts";
+import { OrderedMap } from "../../../lib/collections/ordered-map.ts";
 import { type KeyValueState, previousField, removeVersion, writeRows } from "./apply-kv.ts";
 import type { Command, DeleteRangeOperation, Operation } from "./command.ts";
 import { CorruptRecordError } from "./errors.ts";

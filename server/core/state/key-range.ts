@@ -1,6 +1,6 @@
 // A key range, normalized once when a request is decoded. Validation, authorization and reads all use the same object,
 // because interpreting a range differently in two places could bypass permissions.
-import type { ByteString } from "../../lib/byte-string.ts";
+import type { ByteString } from "../../../lib/bytes/byte-string.ts";
 
 export type KeyRange =
   | { readonly kind: "key"; readonly key: ByteString }

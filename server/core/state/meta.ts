@@ -3,8 +3,8 @@
 // a restart. The position row, with sizes in bytes:
 //
 //     applied index 6, applied term 6, current revision 6, compact revision + 1 6, swept revision 6, swept sub 4, crc 4
-import type { ByteString } from "../../lib/byte-string.ts";
-import { crc32 } from "../../lib/crc32.ts";
+import type { ByteString } from "../../../lib/bytes/byte-string.ts";
+import { crc32 } from "../../../lib/bytes/crc32.ts";
 import type { Backend, TableReader } from "../storage/backend.ts";
 import { decodeCheckedRow, encodeCheckedRow } from "./checked-row.ts";
 import { CorruptRecordError } from "./errors.ts";

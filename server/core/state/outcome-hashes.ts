@@ -1,7 +1,7 @@
 // Hashes of what the latest entries did, which are equal on healthy members. They are kept only in memory, so a restart
 // or a snapshot starts a new interval. A hash omits what differs between healthy members: the key-values in a result,
 // which are built only for a waiting client, and the order of removed leases.
-import { crc32OfByteString } from "../../lib/crc32.ts";
+import { crc32OfByteString } from "../../../lib/bytes/crc32.ts";
 import type { ApplyOutcome } from "./outcome.ts";
 
 /** More than a member applies between two comparisons. A power of two. */

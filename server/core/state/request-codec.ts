@@ -2,9 +2,9 @@
 // proto/etcd/etcdserverpb/rpc.proto. As protobuf specifies, unknown fields are skipped and the last occurrence of a
 // singular field wins.
 
-import { type ByteString, byteStringFrom } from "../../lib/byte-string.ts";
-import { WireError, type WireReader } from "../../lib/wire/wire-reader.ts";
-import { WireWriter } from "../../lib/wire/wire-writer.ts";
+import { type ByteString, byteStringFrom } from "../../../lib/bytes/byte-string.ts";
+import { WireError, type WireReader } from "../../../lib/bytes/wire-reader.ts";
+import { WireWriter } from "../../../lib/bytes/wire-writer.ts";
 import {
   type CompactCommand,
   type Compare,

@@ -1,7 +1,7 @@
 // Verifies a row of any table by its checksum, for rows that the state machine does not decode itself: the neighbors
 // of a missing key or of a range, and the rows of a scrub or a snapshot.
-import { asBuffer, type ByteString, byteStringFrom, uint48FromByteString } from "../../lib/byte-string.ts";
-import { crc32OfByteString } from "../../lib/crc32.ts";
+import { asBuffer, type ByteString, byteStringFrom, uint48FromByteString } from "../../../lib/bytes/byte-string.ts";
+import { crc32OfByteString } from "../../../lib/bytes/crc32.ts";
 import type { RowSpan, TableReader } from "../storage/backend.ts";
 import { changeHeadBytes, keyLengthAt, valueLengthAt } from "../storage/batch-codec.ts";
 import { type TableName, tableNames } from "../storage/tables.ts";

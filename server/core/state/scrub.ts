@@ -1,7 +1,7 @@
 // The scrub verifies every row of the store. Checksums detect bit flips. Cross-checks between tables detect stale
 // pages, whose rows have valid checksums. LMDB detects neither.
 
-import { asBuffer, type ByteString, uint48FromByteString } from "../../lib/byte-string.ts";
+import { asBuffer, type ByteString, uint48FromByteString } from "../../../lib/bytes/byte-string.ts";
 import type { Row } from "../storage/backend.ts";
 import { type TableName, tableNames } from "../storage/tables.ts";
 import { CorruptRecordError } from "./errors.ts";

@@ -1,7 +1,7 @@
 // Sorts a range by something other than ascending key. Rows are stored in an arena and typed arrays and sorted by
 // index, because 100,000 long-lived objects would cause long GC pauses. With a limit, rows that cannot be in the result
 // are pruned along the way.
-import { readUint48 } from "../../lib/wire/wire-get.ts";
+import { readUint48 } from "../../../lib/bytes/wire-get.ts";
 import { Arena } from "../storage/arena.ts";
 import type { RowSpan } from "../storage/backend.ts";
 import type { RangeOperation } from "./command.ts";

@@ -1,7 +1,7 @@
 // The replicated state machine. It applies log entries in order and is deterministic: the same entries produce the same
 // state and outcomes on every member. It does not depend on leadership, member configuration or time.
 
-import { assert } from "../../lib/assert.ts";
+import { assert } from "../../../lib/assert.ts";
 import type { Backend } from "../storage/backend.ts";
 import { type Applier, appliers, type BeginResult, done, type Effect, failureOf } from "./appliers.ts";
 import { checkTxnPath, chooseTxnPath, runTxnPath } from "./apply-txn.ts";

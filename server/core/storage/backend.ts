@@ -2,8 +2,8 @@
 // which is synchronous and makes writes visible immediately. `TableStore` is the underlying engine, which writes large
 // atomic batches. buffered-backend.ts implements the former on top of the latter.
 
-import type { ByteString } from "../../lib/byte-string.ts";
-import { CodedError } from "../../lib/coded-error.ts";
+import type { ByteString } from "../../../lib/bytes/byte-string.ts";
+import { CodedError } from "../../../lib/coded-error.ts";
 import type { TableName } from "./tables.ts";
 
 export interface Row {

@@ -3,9 +3,9 @@
 //
 //     change := table (1 byte), kind (1 byte: bit 0 is set for a put and clear for a delete; other bits are ignored),
 //               key length (2 bytes), value length (4 bytes), key, value
-import { assert } from "../../lib/assert.ts";
-import { type ByteString, byteStringFrom, writeByteString } from "../../lib/byte-string.ts";
-import { putBytes } from "../../lib/wire/wire-put.ts";
+import { assert } from "../../../lib/assert.ts";
+import { type ByteString, byteStringFrom, writeByteString } from "../../../lib/bytes/byte-string.ts";
+import { putBytes } from "../../../lib/bytes/wire-put.ts";
 import type { TableChange } from "./backend.ts";
 import { tableNames } from "./tables.ts";
 

@@ -5,11 +5,11 @@
 // Reads merge the store with in-memory layers: `active` receives writes, and `sealed` is immutable while it is being
 // flushed. A layer is dropped only once its rows are visible in the store.
 
-import type { Clock } from "../../../sdk/clock.ts";
-import { nextTurn } from "../../../sdk/internal/clock.ts";
-import { assert, InvariantError } from "../../lib/assert.ts";
-import { type ByteString, compareKeys } from "../../lib/byte-string.ts";
-import { putBytes } from "../../lib/wire/wire-put.ts";
+import { assert, InvariantError } from "../../../lib/assert.ts";
+import { type ByteString, compareKeys } from "../../../lib/bytes/byte-string.ts";
+import { putBytes } from "../../../lib/bytes/wire-put.ts";
+import type { Clock } from "../../../lib/time/clock.ts";
+import { nextTurn } from "../../../lib/time/timers.ts";
 import type { TableChange, TableDump } from "./backend.ts";
 import {
   type Backend,

@@ -1,5 +1,5 @@
 // Cursors that combine the write buffer with the store, and the conversion of a cursor to an iterator.
-import { asBuffer, type ByteString } from "../../lib/byte-string.ts";
+import { asBuffer, type ByteString } from "../../../lib/bytes/byte-string.ts";
 import type { Row, RowCursor, RowSpan, TableReader } from "./backend.ts";
 import { type DeletedRanges, minDeletedRangeRows } from "./deleted-ranges.ts";
 import type { MemtableCursor } from "./memtable.ts";

@@ -1,6 +1,6 @@
 // Tracks key ranges that contain only tombstones. After a large delete, every scan of its range would otherwise skip
 // the tombstones one by one until the next flush.
-import type { ByteString } from "../../lib/byte-string.ts";
+import type { ByteString } from "../../../lib/bytes/byte-string.ts";
 
 /** The minimum run of tombstones that is worth recording. */
 export const minDeletedRangeRows = 16;

@@ -1,6 +1,6 @@
 // The free-space check for writing a second store next to the current one. It must precede the creation of an LMDB
 // environment, which crashes the process on a full disk instead of failing.
-import { systemDisk } from "../../lib/system/system-disk.ts";
+import { systemDisk } from "../../../lib/files/system-disk.ts";
 import { StorageError } from "./backend.ts";
 import { toStorageError } from "./lmdb-environment.ts";
 

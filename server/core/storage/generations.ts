@@ -9,8 +9,8 @@
 import { readdirSync, statSync } from "node:fs";
 import { mkdir, rm } from "node:fs/promises";
 import { join } from "node:path";
-import { isNoSpaceError } from "../../lib/disk.ts";
-import { renameAsync, systemDisk } from "../../lib/system/system-disk.ts";
+import { isNoSpaceError } from "../../../lib/files/disk.ts";
+import { renameAsync, systemDisk } from "../../../lib/files/system-disk.ts";
 import { StorageError } from "./backend.ts";
 
 const generationName = /^gen-(\d+)$/;

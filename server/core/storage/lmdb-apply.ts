@@ -1,6 +1,6 @@
 // Applies changes in batch format (batch-codec.ts) to the open write transaction of an LMDB environment. It runs for
 // every row of every flush, so it passes keys and values as offsets and allocates nothing per row.
-import { assert } from "../../lib/assert.ts";
+import { assert } from "../../../lib/assert.ts";
 import { changeHeadBytes, isPutAt, keyLengthAt, valueLengthAt } from "./batch-codec.ts";
 import type { LmdbEnvironment, LmdbTable } from "./lmdb-environment.ts";
 import { tableNames } from "./tables.ts";

@@ -2,8 +2,8 @@
 
 import { join } from "node:path";
 import { parentPort, workerData } from "node:worker_threads";
-import { silentLogger } from "../../lib/logger.ts";
-import { fsyncAfterDsync, systemDisk } from "../../lib/system/system-disk.ts";
+import { fsyncAfterDsync, systemDisk } from "../../../lib/files/system-disk.ts";
+import { silentLogger } from "../../../lib/log/logger.ts";
 import { StorageError, type StorageErrorCode } from "./backend.ts";
 import { checkFreeSpace, reserveBytesFor } from "./free-space.ts";
 import {

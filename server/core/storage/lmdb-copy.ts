@@ -1,8 +1,8 @@
 // Copies a store row by row on a worker thread, for defragmentation and migration. The library's own compacting
 // copy is not usable in this version; see decision 6 of DESIGN.md.
 import { once } from "node:events";
-import type { Logger } from "../../lib/logger.ts";
-import { startThread } from "../../lib/system/system-thread.ts";
+import type { Logger } from "../../../lib/log/logger.ts";
+import { startThread } from "../../../lib/process/system-thread.ts";
 import { StorageError } from "./backend.ts";
 import type { CopyMessage, CopyWorkerData } from "./lmdb-copy-worker.ts";
 import { announceOpen, isFailedOpen, recordFailedOpen } from "./open-guard.ts";

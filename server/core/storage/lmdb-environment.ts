@@ -14,8 +14,8 @@ import {
   type RootDatabaseOptionsWithPath,
   type Transaction,
 } from "lmdb";
-import { byteStringFrom, writeByteString } from "../../lib/byte-string.ts";
-import { type Logger, silentLogger } from "../../lib/logger.ts";
+import { byteStringFrom, writeByteString } from "../../../lib/bytes/byte-string.ts";
+import { type Logger, silentLogger } from "../../../lib/log/logger.ts";
 import { CorruptRecordError, type DumpPages, type RowSpan, StorageError, type StorageErrorCode } from "./backend.ts";
 import { announceOpen, recordFailedOpen } from "./open-guard.ts";
 import { type TableName, tableNames } from "./tables.ts";

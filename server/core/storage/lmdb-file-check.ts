@@ -7,8 +7,8 @@
 //
 // The first four bytes of the free list's tree are the page size. lmdb-page-reader.ts describes the other pages.
 import { closeSync, fstatSync, openSync } from "node:fs";
-import type { Clock } from "../../../sdk/clock.ts";
-import { nextTurn } from "../../../sdk/internal/clock.ts";
+import type { Clock } from "../../../lib/time/clock.ts";
+import { nextTurn } from "../../../lib/time/timers.ts";
 import { StorageError } from "./backend.ts";
 import { Page, type Tree, treeAt } from "./lmdb-page.ts";
 import { isLittleEndian, pageFlags, pageHeaderBytes, readFully, treeBytes, uint64At } from "./lmdb-page-reader.ts";

@@ -3,8 +3,8 @@
 
 import { mkdir, rm } from "node:fs/promises";
 import { join } from "node:path";
-import type { Logger } from "../../lib/logger.ts";
-import { renameAsync } from "../../lib/system/system-disk.ts";
+import { renameAsync } from "../../../lib/files/system-disk.ts";
+import type { Logger } from "../../../lib/log/logger.ts";
 import { StorageError } from "./backend.ts";
 import { checkFreeSpace, reserveBytesFor } from "./free-space.ts";
 import { toStorageError } from "./lmdb-environment.ts";

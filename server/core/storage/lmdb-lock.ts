@@ -5,8 +5,8 @@
 import { existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import type { RootDatabase } from "lmdb";
-import type { Logger } from "../../lib/logger.ts";
-import { fsyncFile, systemDisk } from "../../lib/system/system-disk.ts";
+import { fsyncFile, systemDisk } from "../../../lib/files/system-disk.ts";
+import type { Logger } from "../../../lib/log/logger.ts";
 import { openRoot } from "./lmdb-environment.ts";
 
 /** The size of the reader table. It has about 60 slots, of which one is used. */

@@ -2,7 +2,7 @@
 // is found: with a corrupt key or page, the library reports a row as absent. A range is complete, and a key is absent,
 // if the rows on both sides are intact and adjacent in intact pages.
 import { closeSync, openSync } from "node:fs";
-import type { ByteString } from "../../lib/byte-string.ts";
+import type { ByteString } from "../../../lib/bytes/byte-string.ts";
 import { CorruptRecordError, type DumpPages, type RowCount, type RowSpan } from "./backend.ts";
 import { BaseCursor } from "./cursors.ts";
 import { Page, type Tree, treeAt } from "./lmdb-page.ts";

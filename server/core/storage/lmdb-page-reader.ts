@@ -15,7 +15,7 @@
 // Offsets count from the end of the page header. An overflow value follows the header of its first page.
 import { readSync } from "node:fs";
 import { endianness } from "node:os";
-import { putRange } from "../../lib/wire/wire-put.ts";
+import { putRange } from "../../../lib/bytes/wire-put.ts";
 import { StorageError, UnreadablePageError } from "./backend.ts";
 import type { BatchEncoder } from "./batch-codec.ts";
 import { type TableName, tableNames } from "./tables.ts";

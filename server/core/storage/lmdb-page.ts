@@ -1,6 +1,6 @@
 // A private copy of a branch or leaf page of LMDB's file, which cannot change after it has been verified.
 // lmdb-page-reader.ts describes the layout.
-import { type ByteString, byteStringFrom } from "../../lib/byte-string.ts";
+import { type ByteString, byteStringFrom } from "../../../lib/bytes/byte-string.ts";
 import {
   isLittleEndian,
   nodeHeaderBytes,

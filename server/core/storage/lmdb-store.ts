@@ -3,12 +3,12 @@
 
 import { mkdirSync } from "node:fs";
 import { rm } from "node:fs/promises";
-import type { Clock } from "../../../sdk/clock.ts";
-import { nextTurn } from "../../../sdk/internal/clock.ts";
-import { assert } from "../../lib/assert.ts";
-import type { ByteString } from "../../lib/byte-string.ts";
-import { type Logger, silentLogger } from "../../lib/logger.ts";
-import type { Histogram, Metrics } from "../../lib/metrics/metrics.ts";
+import { assert } from "../../../lib/assert.ts";
+import type { ByteString } from "../../../lib/bytes/byte-string.ts";
+import { type Logger, silentLogger } from "../../../lib/log/logger.ts";
+import type { Histogram, Metrics } from "../../../lib/metrics.ts";
+import type { Clock } from "../../../lib/time/clock.ts";
+import { nextTurn } from "../../../lib/time/timers.ts";
 import {
   CorruptRecordError,
   type Row,

@@ -5,9 +5,9 @@
 import { statSync, truncateSync } from "node:fs";
 import { join } from "node:path";
 import { parentPort, workerData } from "node:worker_threads";
-import { assert } from "../../lib/assert.ts";
-import { fsyncAfterDsync, systemDisk } from "../../lib/system/system-disk.ts";
-import { lowerThreadPriority } from "../../lib/system/system-thread.ts";
+import { assert } from "../../../lib/assert.ts";
+import { fsyncAfterDsync, systemDisk } from "../../../lib/files/system-disk.ts";
+import { lowerThreadPriority } from "../../../lib/process/system-thread.ts";
 import { type DumpPages, StorageError, type StorageErrorCode } from "./backend.ts";
 import { applyChanges } from "./lmdb-apply.ts";
 import { LmdbDump } from "./lmdb-dump.ts";

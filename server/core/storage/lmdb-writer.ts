@@ -1,9 +1,9 @@
 // The main-thread client of lmdb-writer-worker.ts. Responses arrive in request order. The worker starts on the first
 // request.
 import type { Worker } from "node:worker_threads";
-import { assert } from "../../lib/assert.ts";
-import type { Logger } from "../../lib/logger.ts";
-import { startThread } from "../../lib/system/system-thread.ts";
+import { assert } from "../../../lib/assert.ts";
+import type { Logger } from "../../../lib/log/logger.ts";
+import { startThread } from "../../../lib/process/system-thread.ts";
 import { StorageError } from "./backend.ts";
 import type { WriterRequest, WriterResponse, WriterWorkerData } from "./lmdb-writer-worker.ts";
 import { announceOpen, isFailedOpen, recordFailedOpen } from "./open-guard.ts";

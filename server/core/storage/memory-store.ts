@@ -1,8 +1,9 @@
 // An in-memory TableStore for tests and the simulator. A batch commits asynchronously and becomes visible and "durable"
 // at the same moment, unless an injected fault fails it.
-import { asBuffer, type ByteString } from "../../lib/byte-string.ts";
-import { OrderedMap } from "../../lib/collections/ordered-map.ts";
-import { queueMicrotask } from "../../lib/microtask.ts";
+
+import { queueMicrotask } from "../../../lib/async/microtask.ts";
+import { asBuffer, type ByteString } from "../../../lib/bytes/byte-string.ts";
+import { OrderedMap } from "../../../lib/collections/ordered-map.ts";
 import {
   type Row,
   type RowCount,

@@ -1,7 +1,7 @@
 // The buffered changes of one table in one layer, with point lookups and ordered iteration. Each row is encoded once,
 // in batch format (batch-codec.ts), in an arena, and is identified by a row number. The key order is a list of sorted
 // chunks of row numbers, so an insertion shifts at most one chunk.
-import { type ByteString, byteStringFrom, writeByteString } from "../../lib/byte-string.ts";
+import { type ByteString, byteStringFrom, writeByteString } from "../../../lib/bytes/byte-string.ts";
 import { Arena } from "./arena.ts";
 import type { RowSpace, RowSpan } from "./backend.ts";
 import { changeHeadBytes, keyLengthAt, putChangeHead, valueLengthAt } from "./batch-codec.ts";

@@ -1,6 +1,6 @@
 // After it fails to open an environment, lmdb 2.9.4 uses freed memory. The process may crash at once, so every open is
 // logged beforehand. If it survives, it opens nothing else and must exit. This file does not load the library.
-import type { Logger } from "../../lib/logger.ts";
+import type { Logger } from "../../../lib/log/logger.ts";
 import { StorageError } from "./backend.ts";
 
 /** The fields of the error, which survive its transfer from a worker thread. */

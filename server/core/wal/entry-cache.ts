@@ -1,5 +1,5 @@
 // Caches the latest WAL entries, so that the apply loop and up-to-date followers need no disk reads.
-import { assert } from "../../lib/assert.ts";
+import { assert } from "../../../lib/assert.ts";
 import { type Entry, entrySizeBytes } from "../raft/types.ts";
 
 /** The memory of an entry, including its object and that of its Buffer, which exceed the data of a small write. */

@@ -17,8 +17,8 @@
 // Segments are zero-filled in advance and disks write whole sectors, so a torn write leaves sectors of zeros. The mask
 // is chosen so that no sector of a complete frame is all zeros, even with one bit flipped. An invalid frame with a zero
 // sector is therefore torn, and one without is corrupt.
-import { assert } from "../../lib/assert.ts";
-import { crc32 } from "../../lib/crc32.ts";
+import { assert } from "../../../lib/assert.ts";
+import { crc32 } from "../../../lib/bytes/crc32.ts";
 import type { Entry, EntryKind, HardState, SnapshotMeta } from "../raft/types.ts";
 
 export const frameHeaderBytes = 24;

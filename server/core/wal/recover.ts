@@ -3,7 +3,7 @@
 // The last frame of the last segment may be a torn write, which was never acknowledged and is discarded. Any other
 // corruption is reported and left untouched: recovery never drops an acknowledged entry in order to start.
 import { join } from "node:path";
-import type { Disk, DiskFile } from "../../lib/disk.ts";
+import type { Disk, DiskFile } from "../../../lib/files/disk.ts";
 import type { EntryId, HardState } from "../raft/types.ts";
 import { decodeRecords, type FrameAt, frameAt, isZero, payloadOf } from "./frame-codec.ts";
 import {

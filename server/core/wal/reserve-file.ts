@@ -1,7 +1,7 @@
 // A ballast file: it only occupies disk space, which can be freed when the disk fills up.
 import { basename, dirname } from "node:path";
-import type { Disk } from "../../lib/disk.ts";
-import { createRandom } from "../../lib/random.ts";
+import type { Disk } from "../../../lib/files/disk.ts";
+import { createRandom } from "../../../lib/seeded-random.ts";
 
 const chunkBytes = 1024 * 1024;
 

@@ -1,12 +1,12 @@
 // Preallocates the next WAL segment, so that writes do not wait for it. A full disk is detected here, while the rest of
 // the current segment is still available.
 import { join } from "node:path";
-import type { Clock } from "../../../sdk/clock.ts";
+import type { Disk, DiskFile } from "../../../lib/files/disk.ts";
+import { isNoSpaceError } from "../../../lib/files/disk.ts";
+import type { Logger } from "../../../lib/log/logger.ts";
+import type { Clock } from "../../../lib/time/clock.ts";
+import { sleep } from "../../../lib/time/sleep.ts";
 import { dataFiles } from "../../lib/data-files.ts";
-import type { Disk, DiskFile } from "../../lib/disk.ts";
-import { isNoSpaceError } from "../../lib/disk.ts";
-import type { Logger } from "../../lib/logger.ts";
-import { sleep } from "../../lib/sleep.ts";
 import { createZeroedFile, segmentName } from "./segment.ts";
 import { WalError } from "./wal-error.ts";
 

@@ -1,9 +1,9 @@
 // A WAL segment file: a header sector, then frames, then zeros. Segments are zero-filled before use, because an fsync
 // into allocated space is about twice as fast as one that grows the file, and because a full disk is then detected at
 // preallocation rather than on the write path.
-import { crc32 } from "../../lib/crc32.ts";
+import { crc32 } from "../../../lib/bytes/crc32.ts";
+import type { Disk, DiskFile } from "../../../lib/files/disk.ts";
 import { dataFiles, isNameOf } from "../../lib/data-files.ts";
-import type { Disk, DiskFile } from "../../lib/disk.ts";
 import type { EntryId } from "../raft/types.ts";
 
 /** Offset of the first frame. */

@@ -6,9 +6,9 @@
 
 import { createHash } from "node:crypto";
 import { dirname, join } from "node:path";
-import type { Clock } from "../../../sdk/clock.ts";
-import { nextTurn } from "../../../sdk/internal/clock.ts";
-import type { Disk, DiskFile } from "../../lib/disk.ts";
+import type { Disk, DiskFile } from "../../../lib/files/disk.ts";
+import type { Clock } from "../../../lib/time/clock.ts";
+import { nextTurn } from "../../../lib/time/timers.ts";
 import { Spool, type SpoolSource } from "../../lib/spool.ts";
 import type { EntryId } from "../raft/types.ts";
 import { WalError } from "./wal-error.ts";

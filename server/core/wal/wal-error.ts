@@ -1,5 +1,5 @@
 // WAL failures caused by the disk or the file system.
-import { CodedError } from "../../lib/coded-error.ts";
+import { CodedError } from "../../../lib/coded-error.ts";
 
 /**
  * - `corrupt`: durable data no longer matches what was written. Nothing was truncated or served, and the member must

@@ -1,6 +1,6 @@
 // In-memory index of the WAL: its base position, the term of each entry and the frame that contains it. Updated as
 // records are written, and rebuilt at startup by replaying them in the same order.
-import { assert } from "../../lib/assert.ts";
+import { assert } from "../../../lib/assert.ts";
 import type { Entry, EntryId, HardState, SnapshotMeta } from "../raft/types.ts";
 import { emptyHardState } from "../raft/types.ts";
 import type { LogRecord } from "./frame-codec.ts";

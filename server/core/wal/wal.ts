@@ -3,12 +3,12 @@
 // Saves that arrive during an fsync are batched into the next frame, so the fsync rate depends on the disk and not on
 // the request rate. Only one frame is in flight at a time, which recovery relies on (frame-codec.ts).
 import { dirname } from "node:path";
-import type { Clock } from "../../../sdk/clock.ts";
-import { assert } from "../../lib/assert.ts";
-import type { Disk } from "../../lib/disk.ts";
-import type { Logger } from "../../lib/logger.ts";
-import type { Counter, Histogram, Metrics } from "../../lib/metrics/metrics.ts";
-import type { Random } from "../../lib/random.ts";
+import { assert } from "../../../lib/assert.ts";
+import type { Disk } from "../../../lib/files/disk.ts";
+import type { Logger } from "../../../lib/log/logger.ts";
+import type { Counter, Histogram, Metrics } from "../../../lib/metrics.ts";
+import type { Random } from "../../../lib/seeded-random.ts";
+import type { Clock } from "../../../lib/time/clock.ts";
 import type { LogGap, LogReader } from "../raft/log-reader.ts";
 import type { Save } from "../raft/ready.ts";
 import { type Entry, type EntryId, entrySizeBytes, type HardState, type SnapshotMeta } from "../raft/types.ts";

@@ -1,7 +1,7 @@
 // Charges events that several streams hold to one of their shares: the earliest that still holds them. Fan-out therefore
 // costs a user nothing, and a user that has read the events does not pay for another's stalled stream.
-import type { MemoryBudget } from "../../lib/memory-budget.ts";
-import type { Share } from "../../lib/share.ts";
+import type { MemoryBudget } from "../../../lib/memory-budget.ts";
+import type { Share } from "../../../lib/share.ts";
 
 /** Approximate memory of a {@link Holder}. The first one is part of the events' own overhead. */
 const otherHolderBytes = 56;

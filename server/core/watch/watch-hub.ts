@@ -1,9 +1,9 @@
 // Delivers events to watchers. Synced watchers receive each new revision directly; unsynced watchers replay history
 // until they catch up. A watcher that may have lost an event to a compaction is cancelled with the compact revision, so
 // events are never silently skipped.
-import { assert } from "../../lib/assert.ts";
-import { MemoryBudget } from "../../lib/memory-budget.ts";
-import type { Share, WaitableShare } from "../../lib/share.ts";
+import { assert } from "../../../lib/assert.ts";
+import { MemoryBudget } from "../../../lib/memory-budget.ts";
+import type { Share, WaitableShare } from "../../../lib/share.ts";
 import { isEmptyRange, rangeIncludes } from "../state/key-range.ts";
 import type { Event, EventBatch } from "../state/mvcc/events.ts";
 import { ChunkedReplay, type WatcherGroup } from "./chunked-replay.ts";

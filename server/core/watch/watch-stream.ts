@@ -2,9 +2,9 @@
 //
 // When a slow client fills the queue, its watchers stop receiving new events and replay them from history later. Only
 // each watcher's next revision is kept meanwhile.
-import { assert } from "../../lib/assert.ts";
-import type { MemoryBudget } from "../../lib/memory-budget.ts";
-import type { Share, WaitableShare } from "../../lib/share.ts";
+import { assert } from "../../../lib/assert.ts";
+import type { MemoryBudget } from "../../../lib/memory-budget.ts";
+import type { Share, WaitableShare } from "../../../lib/share.ts";
 import type { KeyRange } from "../state/key-range.ts";
 import { EventsCharge, type Holder } from "./events-charge.ts";
 import { type EncodedEvents, encodeFields, memoryOf, type WatchedBatch } from "./watched-batch.ts";

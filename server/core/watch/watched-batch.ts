@@ -1,6 +1,6 @@
 // Encodes the events of one revision for watchers. Each event is encoded at most twice, with and without `prev_kv`,
 // regardless of the number of watchers.
-import { WireWriter } from "../../lib/wire/wire-writer.ts";
+import { WireWriter } from "../../../lib/bytes/wire-writer.ts";
 import type { Event } from "../state/mvcc/events.ts";
 import type { MvccStore } from "../state/mvcc/mvcc-store.ts";
 import type { EventsCharge } from "./events-charge.ts";

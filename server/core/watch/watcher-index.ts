@@ -1,6 +1,6 @@
 // Finds the watchers that match an event, using a map for single keys and an interval tree for ranges.
-import type { ByteString } from "../../lib/byte-string.ts";
-import { IntervalTree } from "../../lib/collections/interval-tree.ts";
+import type { ByteString } from "../../../lib/bytes/byte-string.ts";
+import { IntervalTree } from "../../../lib/collections/interval-tree.ts";
 import type { KeyRange } from "../state/key-range.ts";
 import type { Event } from "../state/mvcc/events.ts";
 import type { Watcher, WatcherOptions } from "./watch-stream.ts";

@@ -1,4 +1,4 @@
-import type { Histogram, MetricLabels } from "./metrics.ts";
+import type { Histogram, MetricLabels } from "../../../lib/metrics.ts";
 
 /**
  * One series of a histogram. A call makes three observations, and prom-client's histogram validates and hashes the labels

@@ -2,9 +2,9 @@
 // etcd dashboards and alerts work. Every metric must be declared in metric-descriptions.ts.
 import { type ELDHistogram, monitorEventLoopDelay } from "node:perf_hooks";
 import prometheus from "prom-client";
+import type { Counter, Gauge, Histogram, MetricLabels, Metrics } from "../../../lib/metrics.ts";
 import { BucketCounts } from "./bucket-counts.ts";
 import { type Description, descriptions } from "./metric-descriptions.ts";
-import type { Counter, Gauge, Histogram, MetricLabels, Metrics } from "./metrics.ts";
 
 /** Each sample wakes an idle process. A stall is measured as up to this much shorter than it was. */
 const loopDelayResolutionMs = 50;

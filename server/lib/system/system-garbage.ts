@@ -3,7 +3,7 @@
 import { type EventLoopUtilization, performance } from "node:perf_hooks";
 import { getHeapSpaceStatistics, getHeapStatistics, setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
-import { systemClock } from "./system-clock.ts";
+import { systemClock } from "../../../lib/time/system-clock.ts";
 
 const checkIntervalMs = { max: 1000, normal: 25, urgent: 2 } as const;
 /** Faster than a member can allocate. Far below the limit, checks wait until this rate would reach it. */

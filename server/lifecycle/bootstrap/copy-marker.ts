@@ -1,11 +1,11 @@
 // A process is a copy if the member that it asks to replace answers the leader. It records that in marker files, or it
 // would replace its original at that member's next restart. See "Copies" in core/replica/DESIGN.md.
 import { basename, dirname, join, resolve } from "node:path";
-import { shellQuote } from "../../../sdk/internal/shell-quote.ts";
+import type { Disk } from "../../../lib/files/disk.ts";
+import type { Logger } from "../../../lib/log/logger.ts";
+import { shellQuote } from "../../../lib/text/shell-quote.ts";
 import type { NewMemberRequest, NewMemberResponse } from "../../core/replica/membership/join-protocol.ts";
 import { dataFiles } from "../../lib/data-files.ts";
-import type { Disk } from "../../lib/disk.ts";
-import type { Logger } from "../../lib/logger.ts";
 import type { RejoinFile } from "./rejoin-file.ts";
 
 export interface CopyMarkerOptions {

@@ -1,7 +1,7 @@
 // Implements `--bootstrap-defrag-threshold-megabytes`: defragments the store before the member starts serving.
 
+import type { Logger } from "../../../lib/log/logger.ts";
 import { ReplicaError } from "../../core/replica/errors.ts";
-import type { Logger } from "../../lib/logger.ts";
 
 const mebibyte = 1024 * 1024;
 

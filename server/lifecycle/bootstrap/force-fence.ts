@@ -7,15 +7,15 @@
 //
 // A file records that this is due, and with which TTL. A start that is interrupted begins again, also without the flag.
 import { join } from "node:path";
-import type { Clock } from "../../../sdk/clock.ts";
-import { nextTurn } from "../../../sdk/internal/clock.ts";
+import { writeCheckedJson } from "../../../lib/files/checked-json.ts";
+import type { Disk } from "../../../lib/files/disk.ts";
+import type { Clock } from "../../../lib/time/clock.ts";
+import { nextTurn } from "../../../lib/time/timers.ts";
 import { bumpOf, RevisionError } from "../../backup/restore-revision.ts";
 import type { Replica } from "../../core/replica/replica.ts";
 import type { Lease } from "../../core/state/lease/lease-store.ts";
 import { findLockLeases } from "../../core/state/lease/lock-leases.ts";
-import { writeCheckedJson } from "../../lib/checked-json.ts";
 import { dataFiles } from "../../lib/data-files.ts";
-import type { Disk } from "../../lib/disk.ts";
 import { proposeWithRetries } from "./publish.ts";
 import {
   defaultSessionTtlMs,

@@ -3,8 +3,10 @@
 // yet know to be committed. force-fence.ts deals with the writes that it lacks.
 
 import { join } from "node:path";
-import type { Clock } from "../../../sdk/clock.ts";
-import { nextTurn } from "../../../sdk/internal/clock.ts";
+import type { Disk } from "../../../lib/files/disk.ts";
+import type { Logger } from "../../../lib/log/logger.ts";
+import type { Clock } from "../../../lib/time/clock.ts";
+import { nextTurn } from "../../../lib/time/timers.ts";
 import type { ConfChange } from "../../core/raft/conf-change.ts";
 import { decodeConfChange, encodeConfChange } from "../../core/raft/conf-change-codec.ts";
 import type { ConfState, Entry } from "../../core/raft/types.ts";
@@ -19,8 +21,6 @@ import type { StateMachine } from "../../core/state/state-machine.ts";
 import { WorkBudget } from "../../core/state/work-budget.ts";
 import type { Wal } from "../../core/wal/wal.ts";
 import { dataFiles } from "../../lib/data-files.ts";
-import type { Disk } from "../../lib/disk.ts";
-import type { Logger } from "../../lib/logger.ts";
 import type { KnownDirectories } from "../../peers/known-directories.ts";
 import {
   type Identity,

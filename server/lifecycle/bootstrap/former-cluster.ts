@@ -1,14 +1,14 @@
 // A founding member that has lost both its data and its rejoin file, as a recreated container does, has one sign left
 // that its cluster exists: the other members keep dialing its peer URL.
 import { join } from "node:path";
-import type { Clock } from "../../../sdk/clock.ts";
+import { readCheckedJson, writeCheckedJson } from "../../../lib/files/checked-json.ts";
+import type { Disk } from "../../../lib/files/disk.ts";
+import type { Logger } from "../../../lib/log/logger.ts";
+import type { Clock } from "../../../lib/time/clock.ts";
+import { sleep } from "../../../lib/time/sleep.ts";
 import type { MemberConfig } from "../../config.ts";
 import { areLoopback, isValidPeerUrl } from "../../core/replica/membership/peer-urls.ts";
-import { readCheckedJson, writeCheckedJson } from "../../lib/checked-json.ts";
 import { dataFiles } from "../../lib/data-files.ts";
-import type { Disk } from "../../lib/disk.ts";
-import type { Logger } from "../../lib/logger.ts";
-import { sleep } from "../../lib/sleep.ts";
 import type { Hello } from "../../peers/hello.ts";
 import { peerTimeouts } from "../../peers/timeouts.ts";
 import { StartError } from "../datadir/identity.ts";

@@ -1,7 +1,7 @@
 // Bootstrap flags take effect only at the first start. Warns when they disagree with the stored membership on a later
 // start, because an operator who changed them expects an effect.
 
-import { shellQuote } from "../../../sdk/internal/shell-quote.ts";
+import { shellQuote } from "../../../lib/text/shell-quote.ts";
 import type { MemberConfig } from "../../config.ts";
 import { areLoopback, defaultPeerUrls, isValidPeerUrl } from "../../core/replica/membership/peer-urls.ts";
 import type { Member } from "../../core/state/cluster/member-codec.ts";

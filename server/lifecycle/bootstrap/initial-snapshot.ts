@@ -3,7 +3,8 @@
 // on the order in which a deployment tool applies, prunes or repeats its steps.
 import { existsSync, rmSync } from "node:fs";
 import { join } from "node:path";
-import type { Clock } from "../../../sdk/clock.ts";
+import type { Logger } from "../../../lib/log/logger.ts";
+import type { Clock } from "../../../lib/time/clock.ts";
 import {
   BackupLocationError,
   isS3Url,
@@ -14,7 +15,6 @@ import {
 } from "../../backup/location.ts";
 import type { MemberConfig } from "../../config.ts";
 import { dataFiles } from "../../lib/data-files.ts";
-import type { Logger } from "../../lib/logger.ts";
 import { lockDir } from "../datadir/dir-lock.ts";
 import { otherPeerUrls, StartError } from "../datadir/identity.ts";
 

@@ -1,7 +1,12 @@
 // Asks a running cluster for a new ID or for a repair, and asks the other initial members whether a cluster exists. A
 // member waits for an answer for as long as necessary: silence never means that there is no cluster.
 import { join } from "node:path";
-import type { Clock } from "../../../sdk/clock.ts";
+import { assert } from "../../../lib/assert.ts";
+import { readCheckedJson, writeCheckedJson } from "../../../lib/files/checked-json.ts";
+import type { Disk } from "../../../lib/files/disk.ts";
+import type { Logger } from "../../../lib/log/logger.ts";
+import type { Clock } from "../../../lib/time/clock.ts";
+import { sleep } from "../../../lib/time/sleep.ts";
 import type { MemberConfig } from "../../config.ts";
 import type {
   JoinRequest,
@@ -12,12 +17,7 @@ import type {
 import { areSameUrls } from "../../core/replica/membership/peer-urls.ts";
 import { memberIdOf } from "../../core/state/cluster/member-id.ts";
 import { acceptedFeatureVersions } from "../../core/state/feature-version.ts";
-import { assert } from "../../lib/assert.ts";
-import { readCheckedJson, writeCheckedJson } from "../../lib/checked-json.ts";
 import { dataFiles } from "../../lib/data-files.ts";
-import type { Disk } from "../../lib/disk.ts";
-import type { Logger } from "../../lib/logger.ts";
-import { sleep } from "../../lib/sleep.ts";
 import { type JoinedCluster, lostQuorumAdvice, otherPeerUrls, StartError } from "../datadir/identity.ts";
 import { describeSetAside } from "../datadir/set-aside.ts";
 import { type FormerCluster, readFormerCluster } from "./former-cluster.ts";

@@ -1,15 +1,15 @@
 // Publishes the member's name, client URLs and data directory ID to the cluster. The first member to publish also
 // assigns the cluster's history ID.
 
-import type { Clock } from "../../../sdk/clock.ts";
+import type { Logger } from "../../../lib/log/logger.ts";
+import type { Clock } from "../../../lib/time/clock.ts";
+import { sleep } from "../../../lib/time/sleep.ts";
 import { ReplicaError } from "../../core/replica/errors.ts";
 import type { InternalCommand } from "../../core/replica/options.ts";
 import type { Replica } from "../../core/replica/replica.ts";
 import { systemUser } from "../../core/state/auth/auth-command.ts";
 import { historyIdIn } from "../../core/state/cluster/lineage.ts";
 import type { MemberAttributes } from "../../core/state/command.ts";
-import type { Logger } from "../../lib/logger.ts";
-import { sleep } from "../../lib/sleep.ts";
 
 const retryMs = 200;
 

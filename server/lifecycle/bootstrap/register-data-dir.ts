@@ -1,12 +1,12 @@
 // Before a new member takes part in Raft, a majority of the other voters must record its data directory ID. Until then,
 // Raft receives no messages. peers/peer-verifier.ts explains why.
 import { join } from "node:path";
-import type { Clock, Timer } from "../../../sdk/clock.ts";
+import type { Disk } from "../../../lib/files/disk.ts";
+import type { Logger } from "../../../lib/log/logger.ts";
+import type { Clock, Timer } from "../../../lib/time/clock.ts";
 import type { ConfState } from "../../core/raft/types.ts";
 import type { Transport } from "../../core/replica/transport.ts";
 import { dataFiles } from "../../lib/data-files.ts";
-import type { Disk } from "../../lib/disk.ts";
-import type { Logger } from "../../lib/logger.ts";
 import { KnownDirectories } from "../../peers/known-directories.ts";
 import { PeerVerifier, type PeerVerifierOptions } from "../../peers/peer-verifier.ts";
 import { type Identity, type InitialPeer, StartError } from "../datadir/identity.ts";

@@ -2,14 +2,14 @@
 // holds the credential with which it may replace its former self. A copy inside the data directory does the same for
 // a repair, also in clusters that have never used `--join`.
 import { basename, dirname, join } from "node:path";
+import { readCheckedJson, writeCheckedJson } from "../../../lib/files/checked-json.ts";
+import type { Disk } from "../../../lib/files/disk.ts";
 import { areSameUrls } from "../../core/replica/membership/peer-urls.ts";
 import { credentialSetting, putSetting, sizeSetting } from "../../core/replica/membership/records.ts";
 import { minRepairVoters } from "../../core/replica/membership/repair-handler.ts";
 import type { Replica } from "../../core/replica/replica.ts";
 import { credentialDigest } from "../../core/state/cluster/member-id.ts";
-import { readCheckedJson, writeCheckedJson } from "../../lib/checked-json.ts";
 import { dataFiles } from "../../lib/data-files.ts";
-import type { Disk } from "../../lib/disk.ts";
 import { StartError } from "../datadir/identity.ts";
 
 /** IDs are hexadecimal. */

@@ -1,11 +1,11 @@
 // Replaces the data of a member that is corrupt or has lost data: records the verdict, waits for the leader's grant and
 // sets the data aside. The member then joins like one whose disk was wiped. Nothing here opens LMDB or the WAL.
 import { join } from "node:path";
+import { sleep } from "../../../lib/time/sleep.ts";
 import { LostEntriesError } from "../../core/raft/lost-entries.ts";
 import { CorruptStoreError, isCorruption } from "../../core/replica/maintenance/corruption-handler.ts";
 import { unreadableText } from "../../core/storage/backend.ts";
 import { dataFiles } from "../../lib/data-files.ts";
-import { sleep } from "../../lib/sleep.ts";
 import { recoveryAdvice, StartError } from "../datadir/identity.ts";
 import {
   type Damage,

@@ -7,13 +7,13 @@
 // `restore.json` carries the settings from the restore to the first start. A start that is interrupted begins again.
 import { connect } from "node:net";
 import { join } from "node:path";
-import type { Clock } from "../../../sdk/clock.ts";
-import { withLookupHints } from "../../../sdk/internal/own-address.ts";
-import { readCheckedJson, writeCheckedJson } from "../../lib/checked-json.ts";
+import { readCheckedJson, writeCheckedJson } from "../../../lib/files/checked-json.ts";
+import type { Disk } from "../../../lib/files/disk.ts";
+import type { Logger } from "../../../lib/log/logger.ts";
+import { withLookupHints } from "../../../lib/net/own-address.ts";
+import type { Clock } from "../../../lib/time/clock.ts";
+import { sleep } from "../../../lib/time/sleep.ts";
 import { dataFiles } from "../../lib/data-files.ts";
-import type { Disk } from "../../lib/disk.ts";
-import type { Logger } from "../../lib/logger.ts";
-import { sleep } from "../../lib/sleep.ts";
 import { isListenUrl, parseListenUrl } from "../../transport/listen-url.ts";
 import { StartError } from "../datadir/identity.ts";
 

@@ -3,6 +3,10 @@
 
 import { existsSync, mkdirSync, readdirSync, rmSync } from "node:fs";
 import { join, resolve } from "node:path";
+import { fsyncParents, parentsToSync, systemDisk } from "../../../lib/files/system-disk.ts";
+import { openForReading } from "../../../lib/files/system-read-file.ts";
+import type { Logger } from "../../../lib/log/logger.ts";
+import { noMetrics } from "../../../lib/metrics.ts";
 import { BboltReader, CorruptFileError, type ReadableFile } from "../../backup/bbolt/file-reader.ts";
 import { bumpOf, RevisionError } from "../../backup/restore-revision.ts";
 import { digestOf, hasDigest } from "../../backup/snapshot-file.ts";
@@ -14,10 +18,6 @@ import { BufferedBackend } from "../../core/storage/buffered-backend.ts";
 import { fsyncCurrentGeneration } from "../../core/storage/generations.ts";
 import { LmdbStore } from "../../core/storage/lmdb-store.ts";
 import { dataFiles, filesIn } from "../../lib/data-files.ts";
-import type { Logger } from "../../lib/logger.ts";
-import { noMetrics } from "../../lib/metrics/metrics.ts";
-import { fsyncParents, parentsToSync, systemDisk } from "../../lib/system/system-disk.ts";
-import { openForReading } from "../../lib/system/system-read-file.ts";
 import { PkiDir } from "../../pki/pki-dir.ts";
 import { caNames } from "../../pki/pki-paths.ts";
 import { openCas } from "../../pki/recovery.ts";

@@ -1,11 +1,11 @@
 // Converts a data directory of storage schema 1, whose store lmdb 3.x wrote. The WAL, the rows and the other files are the
 // same in both schemas. "Migration from storage schema 1" in core/storage/DESIGN.md lists the steps.
 import { join } from "node:path";
+import { systemDisk as disk } from "../../../lib/files/system-disk.ts";
+import type { Logger } from "../../../lib/log/logger.ts";
 import { createGeneration, findSchema1Store, storeExists } from "../../core/storage/generations.ts";
 import { copyStore } from "../../core/storage/lmdb-copy.ts";
 import { dataFiles } from "../../lib/data-files.ts";
-import type { Logger } from "../../lib/logger.ts";
-import { systemDisk as disk } from "../../lib/system/system-disk.ts";
 import { hasDirectoryId } from "../../peers/known-directories.ts";
 import { currentFormat, MissingDataError, raiseFormat, StartError, storedFormat } from "../datadir/identity.ts";
 import { isSettingAside } from "../datadir/set-aside.ts";

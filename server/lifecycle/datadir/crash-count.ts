@@ -1,8 +1,8 @@
 // Counts the consecutive runs that ended early and without a shutdown. LMDB may crash the process on a corrupt file, which
 // leaves no other trace. Each run creates an empty file, without an fsync: a power loss is not such a crash.
 import { join } from "node:path";
+import { type Disk, isNoSpaceError } from "../../../lib/files/disk.ts";
 import { dataFiles, isNameOf } from "../../lib/data-files.ts";
-import { type Disk, isNoSpaceError } from "../../lib/disk.ts";
 
 const prefix = dataFiles.run.name;
 /** One or two look like kills, after which a restart must be fast. */

@@ -1,7 +1,7 @@
 // Creates the data and WAL directories, and fsyncs their parents before anything is written to them.
 import { join, resolve } from "node:path";
+import { fsyncParents, parentsToSync, systemDisk } from "../../../lib/files/system-disk.ts";
 import { dataFiles } from "../../lib/data-files.ts";
-import { fsyncParents, parentsToSync, systemDisk } from "../../lib/system/system-disk.ts";
 import { StartError } from "./identity.ts";
 
 const unfinishedName = dataFiles.unfinishedRestore.name;

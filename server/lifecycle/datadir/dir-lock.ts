@@ -6,12 +6,12 @@ import { randomUUID } from "node:crypto";
 import { closeSync, constants, openSync, readFileSync, realpathSync, rmSync, statfsSync, writeSync } from "node:fs";
 import { hostname } from "node:os";
 import { join } from "node:path";
-import type { Clock, Timer } from "../../../sdk/clock.ts";
+import { type Logger, silentLogger } from "../../../lib/log/logger.ts";
+import type { Clock, Timer } from "../../../lib/time/clock.ts";
+import { sleep } from "../../../lib/time/sleep.ts";
+import { keepProcessAlive } from "../../../lib/time/system-clock.ts";
 import { LmdbLock } from "../../core/storage/lmdb-lock.ts";
 import { dataFiles } from "../../lib/data-files.ts";
-import { type Logger, silentLogger } from "../../lib/logger.ts";
-import { sleep } from "../../lib/sleep.ts";
-import { keepProcessAlive } from "../../lib/system/system-clock.ts";
 
 /**
  * The data directory or WAL directory is locked by another member, in this process or another one.

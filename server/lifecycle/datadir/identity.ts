@@ -1,6 +1,8 @@
 // The member ID and cluster ID. They are determined at the first start and stored in `identity.json`; later starts
 // ignore the bootstrap flags.
 import { join } from "node:path";
+import { CorruptFileError, readCheckedJson, writeCheckedJson } from "../../../lib/files/checked-json.ts";
+import { type Disk, isNoSpaceError } from "../../../lib/files/disk.ts";
 import type { MemberConfig } from "../../config.ts";
 import type { Member } from "../../core/state/cluster/member-codec.ts";
 import { clusterIdOf, memberIdOf } from "../../core/state/cluster/member-id.ts";
@@ -11,9 +13,7 @@ import {
   initialFeatureVersion,
   supportedFeatureVersions,
 } from "../../core/state/feature-version.ts";
-import { CorruptFileError, readCheckedJson, writeCheckedJson } from "../../lib/checked-json.ts";
 import { dataFiles } from "../../lib/data-files.ts";
-import { type Disk, isNoSpaceError } from "../../lib/disk.ts";
 import type { RunningCluster } from "../../peers/fetch-cluster.ts";
 
 export interface Identity {

@@ -1,9 +1,9 @@
 // When a peer reveals that this member's data must not be used in the cluster, the member records that in its data
 // directory. Otherwise it could vote with the same data at a later start, when that peer is unavailable.
 import { join } from "node:path";
-import { readCheckedJson, writeCheckedJson } from "../../lib/checked-json.ts";
+import { readCheckedJson, writeCheckedJson } from "../../../lib/files/checked-json.ts";
+import type { Disk } from "../../../lib/files/disk.ts";
 import { dataFiles } from "../../lib/data-files.ts";
-import type { Disk } from "../../lib/disk.ts";
 import { lostQuorumAdvice, recoveryAdvice, StartError } from "./identity.ts";
 
 const fileName = dataFiles.quarantine.name;

@@ -1,8 +1,8 @@
 // Moves a member's data into a subdirectory, so that the member can rejoin under a new ID. The data stays there until the
 // replacement is promoted, because its WAL may hold acknowledged entries that few other members have.
 import { join, resolve, sep } from "node:path";
+import type { Disk } from "../../../lib/files/disk.ts";
 import { dataFiles, findDataFile } from "../../lib/data-files.ts";
-import type { Disk } from "../../lib/disk.ts";
 
 export interface DataDirs {
   readonly disk: Disk;

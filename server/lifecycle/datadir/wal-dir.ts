@@ -1,10 +1,10 @@
 // Ties a WAL directory to its data directory. With `--wal-dir`, two WAL directories can be swapped, or the volume may
 // not be mounted. A marker file in the WAL directory records the data directory's ID and moves with the WAL.
 import { join } from "node:path";
+import { readCheckedJson, writeCheckedJson } from "../../../lib/files/checked-json.ts";
+import { type Disk, isNoSpaceError } from "../../../lib/files/disk.ts";
 import { isSegmentName } from "../../core/wal/segment.ts";
-import { readCheckedJson, writeCheckedJson } from "../../lib/checked-json.ts";
 import { dataFiles } from "../../lib/data-files.ts";
-import { type Disk, isNoSpaceError } from "../../lib/disk.ts";
 import type { KnownDirectories } from "../../peers/known-directories.ts";
 import { MissingDataError, recoveryAdvice, StartError } from "./identity.ts";
 

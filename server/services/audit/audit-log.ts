@@ -1,7 +1,8 @@
 // The audit log of one member: completes events, limits the rate of those that anyone can cause, and writes them.
-import type { Clock, Timer } from "../../../sdk/clock.ts";
-import type { LogFields, Logger } from "../../lib/logger.ts";
-import type { Counter, Metrics } from "../../lib/metrics/metrics.ts";
+
+import type { LogFields, Logger } from "../../../lib/log/logger.ts";
+import type { Counter, Metrics } from "../../../lib/metrics.ts";
+import type { Clock, Timer } from "../../../lib/time/clock.ts";
 
 export interface AuditEvent {
   /** `Service/Method` for an RPC, and `area.verb` for anything else. */

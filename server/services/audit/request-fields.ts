@@ -1,11 +1,11 @@
 // Selects the fields of a request that may be logged. It is an allowlist by field name, so that a new RPC is audited
 // without further code and a new secret is not.
 
-import { redactUrl } from "../../../sdk/internal/redact-url.ts";
+import { byteStringFrom } from "../../../lib/bytes/byte-string.ts";
+import type { LogFields } from "../../../lib/log/logger.ts";
+import { redactUrl } from "../../../lib/text/redact-url.ts";
 import { type Detail, describeCommand, describeKey, hex, maxLoggedBytes } from "../../core/replica/describe-command.ts";
 import type { Operation } from "../../core/state/command.ts";
-import { byteStringFrom } from "../../lib/byte-string.ts";
-import type { LogFields } from "../../lib/logger.ts";
 import type { WireRequest } from "../grpc/definitions.ts";
 
 /** Fields that hold a member or lease ID. */

@@ -1,7 +1,7 @@
 // Logs slow unary calls in the format of etcd's "request stats" warning.
 
+import type { Logger } from "../../../lib/log/logger.ts";
 import { loggedText } from "../../core/replica/describe-command.ts";
-import type { Logger } from "../../lib/logger.ts";
 import type { CallObserver } from "../../transport/grpc/call-observer.ts";
 import { statusNames } from "../../transport/grpc/grpc-status.ts";
 import { maxWaitMs } from "../concurrency/deletion-waits.ts";

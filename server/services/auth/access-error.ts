@@ -1,5 +1,5 @@
 // Authentication failures, and invalid arguments to the Auth service.
-import { CodedError } from "../../lib/coded-error.ts";
+import { CodedError } from "../../../lib/coded-error.ts";
 
 /**
  * - `invalid-token`: the token is unknown, malformed or expired.

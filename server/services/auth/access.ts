@@ -1,7 +1,7 @@
 // Authenticates and authorizes RPCs for the interceptor. While auth is disabled, this costs one boolean check.
 
 import { ServerError, Status } from "nice-grpc-common";
-import type { Clock } from "../../../sdk/clock.ts";
+import type { Clock } from "../../../lib/time/clock.ts";
 import type { Principal } from "../../core/state/auth/auth-command.ts";
 import type { AuthState } from "../../core/state/auth/authorize.ts";
 import { nameOfText } from "../../core/state/auth/user-role-codec.ts";

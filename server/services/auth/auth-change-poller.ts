@@ -1,6 +1,6 @@
 // Polls for auth changes, so that long-lived streams can be authorized again.
 
-import type { Clock, Timer } from "../../../sdk/clock.ts";
+import type { Clock, Timer } from "../../../lib/time/clock.ts";
 import type { AuthStore } from "../../core/state/auth/auth-store.ts";
 
 /** Reauthorizes everything that a subscriber has open, yielding after each item. */

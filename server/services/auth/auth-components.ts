@@ -1,12 +1,12 @@
 // Creates a member's authorizer, token provider and password hasher.
 import { createHash, randomInt } from "node:crypto";
 import { readFileSync } from "node:fs";
-import type { Clock } from "../../../sdk/clock.ts";
+import { type ByteString, byteStringFrom } from "../../../lib/bytes/byte-string.ts";
+import type { Clock } from "../../../lib/time/clock.ts";
 import type { Replica } from "../../core/replica/replica.ts";
 import type { SimpleToken } from "../../core/replica/simple-token-table.ts";
 import { systemUser } from "../../core/state/auth/auth-command.ts";
 import type { User } from "../../core/state/auth/user-role-codec.ts";
-import { type ByteString, byteStringFrom } from "../../lib/byte-string.ts";
 import { Access } from "./access.ts";
 import { AccessError } from "./access-error.ts";
 import { AuthenticatedUser, type Caller } from "./caller.ts";

@@ -1,10 +1,10 @@
 // The identity behind a request, and its permission checks. Handlers check again after waiting, because permissions may
 // have been revoked in the meantime.
 
+import type { ByteString } from "../../../lib/bytes/byte-string.ts";
 import type { Principal } from "../../core/state/auth/auth-command.ts";
 import { type AccessRequest, type AuthState, authorize } from "../../core/state/auth/authorize.ts";
 import { StateError } from "../../core/state/errors.ts";
-import type { ByteString } from "../../lib/byte-string.ts";
 import { AccessError } from "./access-error.ts";
 
 export interface Caller {

@@ -2,8 +2,8 @@
 // which it was issued, so clients must authenticate again after an auth change.
 import { createPrivateKey, createPublicKey, type KeyObject } from "node:crypto";
 import { errors, jwtVerify, SignJWT } from "jose";
-import type { Clock } from "../../../sdk/clock.ts";
-import { decodeLossily } from "../../../sdk/internal/text.ts";
+import { decodeLossily } from "../../../lib/text/decode.ts";
+import type { Clock } from "../../../lib/time/clock.ts";
 import type { AuthState } from "../../core/state/auth/authorize.ts";
 import { nameOfText, textOfName, type User } from "../../core/state/auth/user-role-codec.ts";
 import { AccessError } from "./access-error.ts";

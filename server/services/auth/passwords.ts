@@ -2,9 +2,9 @@
 // thread pool is not used, because WAL fsyncs depend on it.
 
 import type { Worker } from "node:worker_threads";
-import type { Clock, Timer } from "../../../sdk/clock.ts";
+import { startThread } from "../../../lib/process/system-thread.ts";
+import type { Clock, Timer } from "../../../lib/time/clock.ts";
 import { ReplicaError } from "../../core/replica/errors.ts";
-import { startThread } from "../../lib/system/system-thread.ts";
 import { addressOf, type ConnectionInfo } from "../../transport/call-context.ts";
 import { AccessError } from "./access-error.ts";
 import type { PasswordRequest, PasswordResult } from "./password-worker.ts";

@@ -1,10 +1,10 @@
 // Delays waiting reads until a key is deleted. A wait may end early for any reason, because the read that follows shows
 // whether the key is gone. A limit therefore rejects nothing: the client falls back to a watch.
 
-import type { Clock } from "../../../sdk/clock.ts";
+import type { ByteString } from "../../../lib/bytes/byte-string.ts";
+import type { Clock } from "../../../lib/time/clock.ts";
+import { raceTimeout } from "../../../lib/time/sleep.ts";
 import type { WatchHub } from "../../core/watch/watch-hub.ts";
-import type { ByteString } from "../../lib/byte-string.ts";
-import { raceTimeout } from "../../lib/sleep.ts";
 import type { CallContext } from "../../transport/call-context.ts";
 import { Pacer, stepAllowance } from "../../transport/pacer.ts";
 import type { WaitingCalls } from "./waiting-calls.ts";

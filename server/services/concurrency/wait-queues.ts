@@ -11,6 +11,10 @@
 // - A call that fails deletes its key, unless a later call may depend on it.
 
 import { ServerError, Status } from "nice-grpc-common";
+import { type ByteString, byteStringFrom, bytesOf, endOfPrefix } from "../../../lib/bytes/byte-string.ts";
+import { backoffMs, noJitter } from "../../../lib/time/backoff.ts";
+import type { Clock } from "../../../lib/time/clock.ts";
+import { sleep } from "../../../lib/time/sleep.ts";
 import {
   RangeRequest_SortOrder,
   RangeRequest_SortTarget,
@@ -18,11 +22,7 @@ import {
   WatchCreateRequest_FilterType,
 } from "../../../proto/gen/etcdserverpb/rpc.ts";
 import { Event_EventType, type KeyValue } from "../../../proto/gen/mvccpb/kv.ts";
-import type { Clock } from "../../../sdk/clock.ts";
-import { backoffMs, noJitter } from "../../../sdk/internal/backoff.ts";
 import type { Principal } from "../../core/state/auth/auth-command.ts";
-import { type ByteString, byteStringFrom, bytesOf, endOfPrefix } from "../../lib/byte-string.ts";
-import { sleep } from "../../lib/sleep.ts";
 import type { CallContext } from "../../transport/call-context.ts";
 import type { Pacer } from "../../transport/pacer.ts";
 import { isRateLimited, toErrorAfterWrite } from "../grpc/errors.ts";

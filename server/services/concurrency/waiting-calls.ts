@@ -2,18 +2,18 @@
 // may block indefinitely, so they are cancelled first, while there is still time to delete their keys.
 
 import { ServerError, Status } from "nice-grpc-common";
+import { WireReader } from "../../../lib/bytes/wire-reader.ts";
+import type { Logger } from "../../../lib/log/logger.ts";
+import { MemoryBudget } from "../../../lib/memory-budget.ts";
+import { backoffMs } from "../../../lib/time/backoff.ts";
+import type { Clock } from "../../../lib/time/clock.ts";
+import { raceTimeout, sleep } from "../../../lib/time/sleep.ts";
 import { TxnRequest } from "../../../proto/gen/etcdserverpb/rpc.ts";
-import type { Clock } from "../../../sdk/clock.ts";
-import { backoffMs } from "../../../sdk/internal/backoff.ts";
 import { ReplicaError } from "../../core/replica/errors.ts";
 import type { Replica } from "../../core/replica/replica.ts";
 import type { Principal } from "../../core/state/auth/auth-command.ts";
 import { decodeTxn } from "../../core/state/request-codec.ts";
 import { AbortError } from "../../lib/abort.ts";
-import type { Logger } from "../../lib/logger.ts";
-import { MemoryBudget } from "../../lib/memory-budget.ts";
-import { raceTimeout, sleep } from "../../lib/sleep.ts";
-import { WireReader } from "../../lib/wire/wire-reader.ts";
 import type { CallContext, ConnectionInfo } from "../../transport/call-context.ts";
 import { noReceiveMemory } from "../../transport/grpc/request-errors.ts";
 import { guaranteedConnectionBytes } from "../../transport/limits.ts";

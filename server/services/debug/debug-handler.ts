@@ -1,9 +1,9 @@
 // The /debug/ endpoints: /debug/vars, /debug/pprof (with --enable-pprof) and /debug/log-level.
 
-import { parseFields } from "../../../sdk/internal/json-fields.ts";
-import { isLoopbackHost } from "../../../sdk/internal/loopback.ts";
-import { hostNameOf } from "../../lib/foreign-requests.ts";
-import type { MutableLogLevel } from "../../lib/logger.ts";
+import type { MutableLogLevel } from "../../../lib/log/logger.ts";
+import { hostNameOf } from "../../../lib/net/foreign-requests.ts";
+import { isLoopbackHost } from "../../../lib/net/loopback.ts";
+import { parseFields } from "../../../lib/text/json-fields.ts";
 import {
   type HttpHandler,
   type HttpRequest,

@@ -1,7 +1,7 @@
 // CPU and heap profiles of this process, collected by V8 and encoded for pprof.
 import { type HeapProfiler, type Profiler, Session } from "node:inspector/promises";
-import type { Clock } from "../../../sdk/clock.ts";
-import { sleep } from "../../lib/sleep.ts";
+import type { Clock } from "../../../lib/time/clock.ts";
+import { sleep } from "../../../lib/time/sleep.ts";
 import { encodeProfile, type Frame, type Sample } from "./pprof-format.ts";
 
 /** CPU sampling interval: 100 Hz, as in Go. */

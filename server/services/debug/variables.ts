@@ -1,7 +1,7 @@
 // The variables of /debug/vars. The names follow Go's expvar and etcd where Node.js has an equivalent.
 import { getHeapStatistics } from "node:v8";
+import { maxDescriptors } from "../../../lib/process/system-descriptors.ts";
 import type { Replica } from "../../core/replica/replica.ts";
-import { maxDescriptors } from "../../lib/system/system-descriptors.ts";
 import { redactedArguments } from "./debug-handler.ts";
 
 const hex = (id: bigint | undefined): string => (id ?? 0n).toString(16);

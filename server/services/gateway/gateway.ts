@@ -2,11 +2,11 @@
 // gRPC calls.
 
 import { ServerError, Status } from "nice-grpc-common";
+import { byteStringFrom } from "../../../lib/bytes/byte-string.ts";
+import { MemoryBudget } from "../../../lib/memory-budget.ts";
+import type { Clock } from "../../../lib/time/clock.ts";
+import { nextTurn } from "../../../lib/time/timers.ts";
 import { type MethodShape, methodShapes } from "../../../proto/gen/descriptors.ts";
-import type { Clock } from "../../../sdk/clock.ts";
-import { nextTurn } from "../../../sdk/internal/clock.ts";
-import { byteStringFrom } from "../../lib/byte-string.ts";
-import { MemoryBudget } from "../../lib/memory-budget.ts";
 import type { GrpcStatus } from "../../transport/grpc/grpc-status.ts";
 import type { HttpRequest } from "../../transport/http/http-handler.ts";
 import { ChunkStart, discardBody, type HttpHandler, type HttpResponse } from "../../transport/http/http-handler.ts";

@@ -1,6 +1,6 @@
 // An incremental JSON scanner that splits a request body into top-level values and validates their syntax. Error
 // messages match Go's encoding/json, as etcd returns them. Input is Latin-1: one character per byte.
-import { goQuote } from "../../lib/go-text.ts";
+import { goQuote } from "../../../lib/text/go-text.ts";
 
 /** Malformed JSON, or JSON that does not match the message type. The message is sent to the client. */
 export class JsonError extends Error {

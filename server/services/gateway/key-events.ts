@@ -3,11 +3,11 @@
 // nothing.
 import { isUtf8 } from "node:buffer";
 import { ServerError, Status } from "nice-grpc-common";
+import { asBuffer, byteStringFrom, bytesOf, endOfPrefix } from "../../../lib/bytes/byte-string.ts";
+import type { Clock } from "../../../lib/time/clock.ts";
+import { sleep } from "../../../lib/time/sleep.ts";
 import { WatchRequest, WatchResponse } from "../../../proto/gen/etcdserverpb/rpc.ts";
 import { type Event, Event_EventType, type KeyValue } from "../../../proto/gen/mvccpb/kv.ts";
-import type { Clock } from "../../../sdk/clock.ts";
-import { asBuffer, byteStringFrom, bytesOf, endOfPrefix } from "../../lib/byte-string.ts";
-import { sleep } from "../../lib/sleep.ts";
 import { discardBody, type HttpHandler, type HttpRequest, textResponse } from "../../transport/http/http-handler.ts";
 import { type BasicAuth, challenge, isUnknownCaller } from "../basic-auth.ts";
 import { chargeText } from "../held-response.ts";

@@ -1,7 +1,7 @@
 // Converts a message from the protobuf wire format to JSON as etcd's gateway does: proto field names, 64-bit integers
 // as strings, bytes as base64, and zero values omitted. Output is produced in chunks, so a large response neither
 // blocks the event loop nor is held in memory as one string.
-import { WireReader } from "../../lib/wire/wire-reader.ts";
+import { WireReader } from "../../../lib/bytes/wire-reader.ts";
 import { type Field, type Message, messageOf } from "./message-shapes.ts";
 
 /** A chunk is returned as soon as it reaches this length. */

@@ -1,5 +1,6 @@
 // The Auth service: users, roles, permissions and login. Its authorization rules are in access-table.ts.
 
+import { type ByteString, byteStringFrom } from "../../../lib/bytes/byte-string.ts";
 import {
   AuthDefinition,
   type AuthRoleGrantPermissionRequest,
@@ -18,7 +19,6 @@ import {
 } from "../../core/state/auth/user-role-codec.ts";
 import { StateError } from "../../core/state/errors.ts";
 import { isEmptyRange, keyRangeOf, startOf } from "../../core/state/key-range.ts";
-import { type ByteString, byteStringFrom } from "../../lib/byte-string.ts";
 import type { CallContext } from "../../transport/call-context.ts";
 import { checkConnection } from "../auth/access.ts";
 import { AccessError } from "../auth/access-error.ts";

@@ -1,16 +1,16 @@
 // The requests with which a client renews its certificate or has it marked: CertificateRenew, CertificateStored and CertificateMark.
 import { ServerError, Status } from "nice-grpc-common";
+import type { Logger } from "../../../lib/log/logger.ts";
+import type { Clock } from "../../../lib/time/clock.ts";
 import type {
   CertificateMarkRequest,
   CertificateRenewRequest,
   CertificateStoredRequest,
 } from "../../../proto/gen/quoratepb/certificate.ts";
-import type { Clock } from "../../../sdk/clock.ts";
-import { expiryMsOf } from "../../../sdk/internal/renewable-certificate.ts";
+import { expiryMsOf } from "../../../proto/renewable-certificate.ts";
 import type { Replica } from "../../core/replica/replica.ts";
 import { systemUser } from "../../core/state/auth/auth-command.ts";
 import { nameOfText } from "../../core/state/auth/user-role-codec.ts";
-import type { Logger } from "../../lib/logger.ts";
 import {
   findRenewal,
   hasLostRenewal,

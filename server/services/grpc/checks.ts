@@ -1,6 +1,7 @@
 // Stateless request validation, run before anything is proposed. The checks are in etcd's order, because only the first
 // error is reported.
 
+import { CodedError } from "../../../lib/coded-error.ts";
 import type {
   DeleteRangeOperation,
   Operation,
@@ -9,7 +10,6 @@ import type {
   TxnOperation,
 } from "../../core/state/command.ts";
 import type { KeyRange } from "../../core/state/key-range.ts";
-import { CodedError } from "../../lib/coded-error.ts";
 import { hasDuplicateKey } from "./duplicate-keys.ts";
 
 export type RequestErrorCode =

@@ -1,8 +1,8 @@
 // The Cluster service: lists members and changes the membership.
 
 import { ServerError, Status } from "nice-grpc-common";
+import type { Clock } from "../../../lib/time/clock.ts";
 import { ClusterDefinition, type Member as WireMember } from "../../../proto/gen/etcdserverpb/rpc.ts";
-import type { Clock } from "../../../sdk/clock.ts";
 import { ReplicaError } from "../../core/replica/errors.ts";
 import { isValidPeerUrl } from "../../core/replica/membership/peer-urls.ts";
 import type { Member } from "../../core/state/cluster/member-codec.ts";

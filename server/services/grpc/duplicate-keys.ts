@@ -5,9 +5,9 @@
 // - A nested txn may delete a key that an earlier one puts, but may not put a key that an earlier one deletes.
 // - A delete without an upper bound is not checked.
 
+import type { ByteString } from "../../../lib/bytes/byte-string.ts";
+import { lowerBound } from "../../../lib/collections/lower-bound.ts";
 import type { Operation, TxnOperation } from "../../core/state/command.ts";
-import type { ByteString } from "../../lib/byte-string.ts";
-import { lowerBound } from "../../lib/collections/lower-bound.ts";
 
 /** The writes of one list of operations. */
 interface Branch {

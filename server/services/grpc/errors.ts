@@ -2,6 +2,7 @@
 // client decides by code whether to retry.
 
 import { ServerError, Status } from "nice-grpc-common";
+import type { Logger } from "../../../lib/log/logger.ts";
 import { ReplicaError, type ReplicaErrorCode } from "../../core/replica/errors.ts";
 import {
   CorruptRecordError,
@@ -10,7 +11,6 @@ import {
   StateError,
   type StateErrorCode,
 } from "../../core/state/errors.ts";
-import type { Logger } from "../../lib/logger.ts";
 import { withoutStack } from "../../lib/without-stack.ts";
 import { noReceiveMemory } from "../../transport/grpc/request-errors.ts";
 import { AccessError, type AccessErrorCode } from "../auth/access-error.ts";

@@ -1,8 +1,8 @@
 // Limits the number of protobuf fields in a request. A field takes two bytes on the wire but an object or a string once
 // decoded, so the size limit alone lets one request allocate a million objects, before its sender is authenticated.
 import { ServerError } from "nice-grpc-common";
+import { WireReader } from "../../../lib/bytes/wire-reader.ts";
 import { messageShapes, methodShapes } from "../../../proto/gen/descriptors.ts";
-import { WireReader } from "../../lib/wire/wire-reader.ts";
 import { definitionsOf, type ServiceDefinition } from "../../transport/grpc/grpc-method.ts";
 import { type WireStatus, wireStatusOfRequest } from "./errors.ts";
 

@@ -1,6 +1,7 @@
 // Builds the ResponseHeader of every response: cluster ID, member ID, revision and Raft term.
+
+import { WireWriter } from "../../../lib/bytes/wire-writer.ts";
 import type { ResponseHeader } from "../../../proto/gen/etcdserverpb/rpc.ts";
-import { WireWriter } from "../../lib/wire/wire-writer.ts";
 
 export interface HeaderSource {
   readonly clusterId: bigint;

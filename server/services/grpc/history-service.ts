@@ -1,6 +1,8 @@
 // The History service: revision metadata, and the revision that was current at a time.
 
 import { ServerError, Status } from "nice-grpc-common";
+import { type ByteString, byteStringFrom } from "../../../lib/bytes/byte-string.ts";
+import { clampToSafeInteger } from "../../../lib/bytes/wire-reader.ts";
 import {
   type AttributeRequest,
   HistoryDefinition,
@@ -10,8 +12,6 @@ import {
 import { textOfName } from "../../core/state/auth/user-role-codec.ts";
 import type { MvccStore } from "../../core/state/mvcc/mvcc-store.ts";
 import type { RevisionCause } from "../../core/state/mvcc/revision-block.ts";
-import { type ByteString, byteStringFrom } from "../../lib/byte-string.ts";
-import { clampToSafeInteger } from "../../lib/wire/wire-reader.ts";
 import { type BoundService, bindService } from "./bound-service.ts";
 import { RequestError } from "./checks.ts";
 import type { ServiceOptions } from "./service-options.ts";

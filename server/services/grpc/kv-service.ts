@@ -1,7 +1,10 @@
 // The KV service. Writes are proposed to Raft, and reads are served from the local store.
 
 import { ServerError, Status } from "nice-grpc-common";
-import type { Clock } from "../../../sdk/clock.ts";
+import { assert } from "../../../lib/assert.ts";
+import { asBuffer, type ByteString } from "../../../lib/bytes/byte-string.ts";
+import { type Metrics, OutcomeDurations } from "../../../lib/metrics.ts";
+import type { Clock } from "../../../lib/time/clock.ts";
 import { hasDeletedRange } from "../../core/replica/describe-command.ts";
 import { ReplicaError } from "../../core/replica/errors.ts";
 import type { OutcomeWaiter } from "../../core/replica/proposals/table.ts";
@@ -21,9 +24,6 @@ import { ReadPin } from "../../core/state/mvcc/pinned-revisions.ts";
 import { keyOfKeyValue } from "../../core/state/mvcc/record.ts";
 import type { ApplyOutcome, CommandResult } from "../../core/state/outcome.ts";
 import { keyValuesField, type RangeResult } from "../../core/state/range-read.ts";
-import { assert } from "../../lib/assert.ts";
-import { asBuffer, type ByteString } from "../../lib/byte-string.ts";
-import { type Metrics, OutcomeDurations } from "../../lib/metrics/metrics.ts";
 import type { CallContext } from "../../transport/call-context.ts";
 import type { EncodedMessage } from "../../transport/grpc/encoded-message.ts";
 import type { Caller } from "../auth/caller.ts";

@@ -1,13 +1,13 @@
 // The Lease service.
 
-import type { Clock } from "../../../sdk/clock.ts";
-import { nextTurn } from "../../../sdk/internal/clock.ts";
+import type { Random } from "../../../lib/seeded-random.ts";
+import type { Clock } from "../../../lib/time/clock.ts";
+import { sleep } from "../../../lib/time/sleep.ts";
+import { nextTurn } from "../../../lib/time/timers.ts";
 import type { Replica } from "../../core/replica/replica.ts";
 import { StateError } from "../../core/state/errors.ts";
 import { checkLeaseLimit } from "../../core/state/lease/lease-owners.ts";
 import { maxLeaseTtlSeconds } from "../../core/state/lease/lease-store.ts";
-import type { Random } from "../../lib/random.ts";
-import { sleep } from "../../lib/sleep.ts";
 import type { CallContext } from "../../transport/call-context.ts";
 import type { EncodedMessage } from "../../transport/grpc/encoded-message.ts";
 import type { Caller } from "../auth/caller.ts";

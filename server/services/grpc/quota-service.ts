@@ -1,15 +1,15 @@
 // The Quota service (quoratepb): manages prefix quotas and rate limits, and reports usage for `quorate top`.
 
 import { ServerError, Status } from "nice-grpc-common";
+import { type ByteString, byteStringFrom, bytesOf, endOfPrefix } from "../../../lib/bytes/byte-string.ts";
+import { groupOf, PrefixGroups } from "../../../lib/collections/prefix-groups.ts";
+import type { Clock } from "../../../lib/time/clock.ts";
 import { QuotaDefinition, type UserResources } from "../../../proto/gen/quoratepb/quota.ts";
-import type { Clock } from "../../../sdk/clock.ts";
 import type { Replica } from "../../core/replica/replica.ts";
 import type { UserPermissions } from "../../core/state/auth/auth-store.ts";
 import { nameOfText, textOfName } from "../../core/state/auth/user-role-codec.ts";
 import { visitPage } from "../../core/state/quota/measure.ts";
 import { WorkBudget } from "../../core/state/work-budget.ts";
-import { type ByteString, byteStringFrom, bytesOf, endOfPrefix } from "../../lib/byte-string.ts";
-import { groupOf, PrefixGroups } from "../../lib/collections/prefix-groups.ts";
 import type { Caller } from "../auth/caller.ts";
 import type { QuotaMonitor } from "../quota/quota-monitor.ts";
 import { listRateLimits, rateLimitPrefix } from "../quota/rate-limiter.ts";

@@ -10,14 +10,14 @@
 //
 // A queued read can lose its pin or its partial response. It then restarts, at the latest revision unless it names one.
 
-import type { Clock, Timer } from "../../../sdk/clock.ts";
+import { MemoryBudget } from "../../../lib/memory-budget.ts";
+import type { Clock, Timer } from "../../../lib/time/clock.ts";
 import { ReplicaError } from "../../core/replica/errors.ts";
 import { StateError, StateReplacedError } from "../../core/state/errors.ts";
 import { KeyValueBlocks, sizeBytesOf } from "../../core/state/mvcc/key-value-blocks.ts";
 import type { TxnResult } from "../../core/state/outcome.ts";
 import type { RangeResult } from "../../core/state/range-read.ts";
 import { StepSize, scarceMemoryShare } from "../../core/state/work-budget.ts";
-import { MemoryBudget } from "../../lib/memory-budget.ts";
 import { type Caller, FairQueue } from "./fair-queue.ts";
 
 /** Rows in the first step. A read that completes within it is not queued. */

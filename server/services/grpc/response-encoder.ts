@@ -1,12 +1,12 @@
 // Encodes KV, Watch and Lease responses in one pass. Key-values are stored already encoded, so they are only copied or
 // referenced. Fields are written in reverse order, because WireWriter writes back to front.
 
+import { WireWriter } from "../../../lib/bytes/wire-writer.ts";
 import type { LeaseTime } from "../../core/replica/lessor.ts";
 import { KeyValueBlocks, type KeyValueList, sizeBytesOf } from "../../core/state/mvcc/key-value-blocks.ts";
 import type { DeleteRangeResult, OperationResult, PutResult, TxnResult } from "../../core/state/outcome.ts";
 import type { RangeResult } from "../../core/state/range-read.ts";
 import type { EventsMessage, WatchMessage } from "../../core/watch/watch-stream.ts";
-import { WireWriter } from "../../lib/wire/wire-writer.ts";
 import { EncodedMessage } from "../../transport/grpc/encoded-message.ts";
 import type { Header } from "./header.ts";
 

@@ -1,8 +1,9 @@
 // An event-driven response stream with backpressure. It pulls messages from the service only while the client is
 // reading, so unsent messages stay in the service's own queue. Uses push mode if the transport supports it, which
 // avoids a promise per message, and async iteration otherwise.
+
+import { queueMicrotask } from "../../../lib/async/microtask.ts";
 import { AbortError } from "../../lib/abort.ts";
-import { queueMicrotask } from "../../lib/microtask.ts";
 import { withoutStack } from "../../lib/without-stack.ts";
 import { type MessageSink, type PushSource, pushTo } from "../../transport/grpc/push-source.ts";
 

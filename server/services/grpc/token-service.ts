@@ -1,8 +1,8 @@
 // The JoinTokens service: creates, lists and revokes the tokens with which members join.
 
 import { ServerError, Status } from "nice-grpc-common";
+import type { Clock } from "../../../lib/time/clock.ts";
 import { JoinTokensDefinition, type TokenInfo } from "../../../proto/gen/quoratepb/token.ts";
-import type { Clock } from "../../../sdk/clock.ts";
 import { joinSettingsOf, type OwnBackupSettings } from "../../backup/join-settings.ts";
 import {
   formatJoinToken,

@@ -1,8 +1,8 @@
 // The Wait service (proto/internal/quoratepb/wait.proto): a read that waits in the member for a key to be deleted.
 
 import { ServerError, Status } from "nice-grpc-common";
+import type { ByteString } from "../../../lib/bytes/byte-string.ts";
 import { isSerializable, type TxnOperation } from "../../core/state/command.ts";
-import type { ByteString } from "../../lib/byte-string.ts";
 import type { DeletionWaits } from "../concurrency/deletion-waits.ts";
 import { type BoundService, bindService } from "./bound-service.ts";
 import { checkTxnLists } from "./checks.ts";

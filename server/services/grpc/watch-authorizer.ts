@@ -3,11 +3,11 @@
 // The last check guarantees that no event committed after a revocation is delivered: the member has applied the
 // revocation before it can send such an event, whether that comes from the apply loop, from history or from a snapshot.
 
+import { assert } from "../../../lib/assert.ts";
+import type { Logger } from "../../../lib/log/logger.ts";
 import { describeRange, loggedText } from "../../core/replica/describe-command.ts";
 import type { WatchCreate, WatchHub } from "../../core/watch/watch-hub.ts";
 import type { Watcher, WatcherOptions, WatchMessage, WatchStream } from "../../core/watch/watch-stream.ts";
-import { assert } from "../../lib/assert.ts";
-import type { Logger } from "../../lib/logger.ts";
 import type { CallContext } from "../../transport/call-context.ts";
 import type { Access } from "../auth/access.ts";
 import { AccessError } from "../auth/access-error.ts";

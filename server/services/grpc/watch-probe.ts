@@ -2,11 +2,11 @@
 // also says how far this member may lag, so that a partitioned or stalled member cannot make a watch seem current, and
 // which of the stream's watchers are behind the member.
 
-import type { Clock } from "../../../sdk/clock.ts";
+import type { Clock } from "../../../lib/time/clock.ts";
+import { raceTimeout } from "../../../lib/time/sleep.ts";
 import { ReplicaError } from "../../core/replica/errors.ts";
 import type { WatchCreate, WatchHub } from "../../core/watch/watch-hub.ts";
 import type { WatchStream } from "../../core/watch/watch-stream.ts";
-import { raceTimeout } from "../../lib/sleep.ts";
 
 /** Probes share a read barrier for this long, so that their cost does not grow with the number of clients. */
 const minBarrierIntervalMs = 250;

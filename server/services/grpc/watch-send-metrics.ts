@@ -1,8 +1,8 @@
 // The `etcd_debugging_server_watch_send_loop_*` histograms: the time to encode and write watch responses.
 
-import type { Clock } from "../../../sdk/clock.ts";
+import type { Histogram, Metrics } from "../../../lib/metrics.ts";
+import type { Clock } from "../../../lib/time/clock.ts";
 import type { WatchMessage } from "../../core/watch/watch-stream.ts";
-import type { Histogram, Metrics } from "../../lib/metrics/metrics.ts";
 
 export class WatchSendMetrics {
   readonly #clock: Clock;

@@ -1,19 +1,19 @@
 // The Watch service. It connects each gRPC stream to a stream of the WatchHub.
 
+import { byteStringFrom } from "../../../lib/bytes/byte-string.ts";
+import { clampToSafeInteger } from "../../../lib/bytes/wire-reader.ts";
+import type { Logger } from "../../../lib/log/logger.ts";
+import type { Metrics } from "../../../lib/metrics.ts";
+import type { Random } from "../../../lib/seeded-random.ts";
+import type { Clock, Timer } from "../../../lib/time/clock.ts";
+import { nextTurn, repeat } from "../../../lib/time/timers.ts";
 import {
   type WatchCreateRequest,
   WatchCreateRequest_FilterType,
   type WatchRequest,
 } from "../../../proto/gen/etcdserverpb/rpc.ts";
-import type { Clock, Timer } from "../../../sdk/clock.ts";
-import { nextTurn, repeat } from "../../../sdk/internal/clock.ts";
 import { keyRangeOf } from "../../core/state/key-range.ts";
 import type { WatchCreate, WatchHub } from "../../core/watch/watch-hub.ts";
-import { byteStringFrom } from "../../lib/byte-string.ts";
-import type { Logger } from "../../lib/logger.ts";
-import type { Metrics } from "../../lib/metrics/metrics.ts";
-import type { Random } from "../../lib/random.ts";
-import { clampToSafeInteger } from "../../lib/wire/wire-reader.ts";
 import type { CallContext } from "../../transport/call-context.ts";
 import type { EncodedMessage } from "../../transport/grpc/encoded-message.ts";
 import { type BoundService, bindService } from "./bound-service.ts";

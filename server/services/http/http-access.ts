@@ -1,5 +1,5 @@
 // Applies --cors and --host-whitelist to HTTP requests.
-import { type AllowedSites, checkRequest, corsHeaders } from "../../lib/foreign-requests.ts";
+import { type AllowedSites, checkRequest, corsHeaders } from "../../../lib/net/foreign-requests.ts";
 import { discardBody, type HttpHandler, type HttpResponse, textResponse } from "../../transport/http/http-handler.ts";
 
 export interface HttpAccess {

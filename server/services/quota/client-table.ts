@@ -1,5 +1,5 @@
 // Counts the requests of each client, identified by user and IP address, for `quorate top` and the NOSPACE log entry.
-import type { ByteString } from "../../lib/byte-string.ts";
+import type { ByteString } from "../../../lib/bytes/byte-string.ts";
 import { addressOf, type ConnectionInfo } from "../../transport/call-context.ts";
 
 export class Counts {

@@ -1,17 +1,17 @@
 // A member's local part of quotas: counts client traffic, applies rate limits, reports rejections, and drives the count
 // of new prefix quotas.
 
-import type { Clock, Timer } from "../../../sdk/clock.ts";
-import { repeat } from "../../../sdk/internal/clock.ts";
+import type { ByteString } from "../../../lib/bytes/byte-string.ts";
+import type { Logger } from "../../../lib/log/logger.ts";
+import type { Gauge, Metrics } from "../../../lib/metrics.ts";
+import type { Clock, Timer } from "../../../lib/time/clock.ts";
+import { repeat } from "../../../lib/time/timers.ts";
 import { ReplicaError } from "../../core/replica/errors.ts";
 import type { Replica } from "../../core/replica/replica.ts";
 import { type Principal, systemUser } from "../../core/state/auth/auth-command.ts";
 import { textOfName } from "../../core/state/auth/user-role-codec.ts";
 import type { Operation } from "../../core/state/command.ts";
 import { LeaseLimitError, QuotaExceededError, StateError } from "../../core/state/errors.ts";
-import type { ByteString } from "../../lib/byte-string.ts";
-import type { Logger } from "../../lib/logger.ts";
-import type { Gauge, Metrics } from "../../lib/metrics/metrics.ts";
 import type { CallContext } from "../../transport/call-context.ts";
 import type { WireRequest } from "../grpc/definitions.ts";
 import type { LocalCaller } from "../local-calls.ts";

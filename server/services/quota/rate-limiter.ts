@@ -1,9 +1,9 @@
 // Per-user rate limits. The limits are cluster settings, and each member enforces them with its own token buckets.
 
-import type { Clock } from "../../../sdk/clock.ts";
+import type { ByteString } from "../../../lib/bytes/byte-string.ts";
+import type { Clock } from "../../../lib/time/clock.ts";
 import { nameOfText, textOfName } from "../../core/state/auth/user-role-codec.ts";
 import type { SettingsTable } from "../../core/state/cluster/settings-table.ts";
-import type { ByteString } from "../../lib/byte-string.ts";
 
 /** A limit is stored as JSON in the setting `rate-limit/<user>`. The default has an empty user name. */
 export const rateLimitPrefix = "rate-limit/";

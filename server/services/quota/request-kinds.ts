@@ -1,10 +1,10 @@
 // Classifies requests for rate limiting and traffic counting.
 
+import type { ByteString } from "../../../lib/bytes/byte-string.ts";
 import type { DeleteRangeOperation, Operation, TxnOperation } from "../../core/state/command.ts";
 import { addsToStore } from "../../core/state/guards.ts";
 import type { MvccStore } from "../../core/state/mvcc/mvcc-store.ts";
 import { sizeOf } from "../../core/state/quota/measure.ts";
-import type { ByteString } from "../../lib/byte-string.ts";
 import type { WireRequest } from "../grpc/definitions.ts";
 import type { RequestKind } from "./rate-limiter.ts";
 

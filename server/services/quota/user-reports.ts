@@ -1,8 +1,9 @@
 // Reports what each user holds on this member, for `quorate top` and for the metrics that doctor reads.
+
+import type { ByteString } from "../../../lib/bytes/byte-string.ts";
 import type { AuthState } from "../../core/state/auth/authorize.ts";
 import { textOfName } from "../../core/state/auth/user-role-codec.ts";
 import { leaseLimitOf } from "../../core/state/lease/lease-owners.ts";
-import type { ByteString } from "../../lib/byte-string.ts";
 import type { PrometheusMetrics } from "../../lib/metrics/prometheus-metrics.ts";
 import type { UserShares } from "./user-shares.ts";
 

@@ -9,14 +9,14 @@
 // - Everybody, while auth is disabled. There is no limit. Everybody is also charged for the memory of a connection on which
 //   several users make calls, such as a proxy's, so that its owner is not rejected and blamed for what the others hold.
 
-import type { Clock, Timer } from "../../../sdk/clock.ts";
-import { repeat } from "../../../sdk/internal/clock.ts";
+import { EvictionQueue } from "../../../lib/collections/eviction-queue.ts";
+import type { Logger } from "../../../lib/log/logger.ts";
+import type { Metrics } from "../../../lib/metrics.ts";
+import type { Share, WaitableShare } from "../../../lib/share.ts";
+import type { Clock, Timer } from "../../../lib/time/clock.ts";
+import { repeat } from "../../../lib/time/timers.ts";
 import type { AuthStore } from "../../core/state/auth/auth-store.ts";
 import { nameOfText, textOfName } from "../../core/state/auth/user-role-codec.ts";
-import { EvictionQueue } from "../../lib/collections/eviction-queue.ts";
-import type { Logger } from "../../lib/logger.ts";
-import type { Metrics } from "../../lib/metrics/metrics.ts";
-import type { Share, WaitableShare } from "../../lib/share.ts";
 import type {
   AccountedConnection,
   ConnectionAccount,

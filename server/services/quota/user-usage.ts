@@ -1,5 +1,5 @@
 // What one user holds of each shared resource of a member, and how much it may hold.
-import type { WaitableShare } from "../../lib/share.ts";
+import type { WaitableShare } from "../../../lib/share.ts";
 import type { SharedResource } from "../../transport/connection-account.ts";
 
 /** Returns a limit for each resource. Limits of memory shrink while other kinds of load use the member's budget. */

@@ -1,5 +1,5 @@
 // Stands in for the v2 API while it is disabled. Clients report its absence only as "not found" or "no machines".
-import type { Logger } from "../../lib/logger.ts";
+import type { Logger } from "../../../lib/log/logger.ts";
 import { type HttpHandler, pageNotFound, plainText } from "../../transport/http/http-handler.ts";
 
 const remedy = "use the v3 API (in Patroni, the section etcd3 instead of etcd), or start the member with --enable-v2";

@@ -1,7 +1,7 @@
 // Parses and validates `/v2/keys` requests. Parameters come from the query string or a form body.
 
+import type { MemoryBudget } from "../../../lib/memory-budget.ts";
 import { maxLeaseTtlSeconds } from "../../core/state/lease/lease-store.ts";
-import type { MemoryBudget } from "../../lib/memory-budget.ts";
 import { type HttpRequest, readBody } from "../../transport/http/http-handler.ts";
 import { V2Error, type V2ErrorCode } from "./errors.ts";
 import { cleanPath, type NodePath } from "./layout.ts";

@@ -1,6 +1,7 @@
 // The JSON representation of v2 nodes.
+
+import type { Clock } from "../../../lib/time/clock.ts";
 import type { KeyValue } from "../../../proto/gen/mvccpb/kv.ts";
-import type { Clock } from "../../../sdk/clock.ts";
 import type { LocalCaller } from "../local-calls.ts";
 import type { LeaseTime, LocalStore } from "../local-store.ts";
 import { type NodePath, pathOfKey } from "./layout.ts";

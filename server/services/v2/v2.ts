@@ -1,6 +1,10 @@
 // The etcd v2 HTTP API, for old clients and tutorials. It is implemented on top of the v3 services; see layout.ts.
 
 import { ServerError, Status } from "nice-grpc-common";
+import type { MemoryBudget } from "../../../lib/memory-budget.ts";
+import type { Random } from "../../../lib/seeded-random.ts";
+import type { Clock } from "../../../lib/time/clock.ts";
+import { nextTurn } from "../../../lib/time/timers.ts";
 import {
   ClusterDefinition,
   MaintenanceDefinition,
@@ -12,10 +16,6 @@ import {
   StatusResponse,
 } from "../../../proto/gen/etcdserverpb/rpc.ts";
 import { Event_EventType, type KeyValue } from "../../../proto/gen/mvccpb/kv.ts";
-import type { Clock } from "../../../sdk/clock.ts";
-import { nextTurn } from "../../../sdk/internal/clock.ts";
-import type { MemoryBudget } from "../../lib/memory-budget.ts";
-import type { Random } from "../../lib/random.ts";
 import type { HttpHandler, HttpRequest, HttpResponse } from "../../transport/http/http-handler.ts";
 import { plainText } from "../../transport/http/http-handler.ts";
 import { certificateRemedyOf } from "../auth/http-identity.ts";

@@ -1,7 +1,8 @@
 // Implements v2 writes. Each write reads the current state, then commits one txn that succeeds only if that state is
 // unchanged, and retries otherwise. A write is therefore atomic and has a single index.
+
+import type { Random } from "../../../lib/seeded-random.ts";
 import type { Compare, RequestOp } from "../../../proto/gen/etcdserverpb/rpc.ts";
-import type { Random } from "../../lib/random.ts";
 import type { LocalCaller } from "../local-calls.ts";
 import { type LocalStore, operation } from "../local-store.ts";
 import { V2Error } from "./errors.ts";

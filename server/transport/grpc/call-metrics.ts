@@ -1,5 +1,5 @@
 // Per-method RPC metrics. The names match go-grpc-prometheus, so etcd dashboards work unchanged.
-import type { Counter, Histogram, Metrics } from "../../lib/metrics/metrics.ts";
+import type { Counter, Histogram, Metrics } from "../../../lib/metrics.ts";
 import type { CallObserver } from "./call-observer.ts";
 import type { GrpcMethod } from "./grpc-method.ts";
 import { statusNames } from "./grpc-status.ts";

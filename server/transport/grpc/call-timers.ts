@@ -1,6 +1,6 @@
 // Timers for the deadlines of calls. Almost every call finishes long before its deadline, and a Node.js timer is expensive
 // to set and cancel when each has a different delay. A call therefore gets one only if it is still running at the next check.
-import type { Clock, Timer } from "../../../sdk/clock.ts";
+import type { Clock, Timer } from "../../../lib/time/clock.ts";
 
 /** A shorter delay gets its timer at once, so that none fires late. */
 const checkDelayMs = 200;

@@ -2,9 +2,9 @@
 // request messages.
 
 import { Status } from "nice-grpc-common";
-import type { Timer } from "../../../sdk/clock.ts";
-import type { MemoryBudget } from "../../lib/memory-budget.ts";
-import { putBytes, putUint32 } from "../../lib/wire/wire-put.ts";
+import { putBytes, putUint32 } from "../../../lib/bytes/wire-put.ts";
+import type { MemoryBudget } from "../../../lib/memory-budget.ts";
+import type { Timer } from "../../../lib/time/clock.ts";
 import type { RequestMetadata } from "../call-context.ts";
 import type { RequestHead } from "../hpack/request-head.ts";
 import type { AbortCause, H2Stream, StreamOwner } from "../http2/h2-stream.ts";

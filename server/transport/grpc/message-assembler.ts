@@ -2,8 +2,8 @@
 // on without copying. Other messages are buffered, and the buffer grows with the bytes received, not with the declared
 // length.
 
-import type { MemoryBudget } from "../../lib/memory-budget.ts";
-import { readUint32 } from "../../lib/wire/wire-get.ts";
+import { readUint32 } from "../../../lib/bytes/wire-get.ts";
+import type { MemoryBudget } from "../../../lib/memory-budget.ts";
 
 export interface MessageSink {
   /** Receives one message, not yet decompressed. `bytes` is never overwritten. Return false to stop parsing. */

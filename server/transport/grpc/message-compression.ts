@@ -3,7 +3,7 @@
 
 import { gunzip } from "node:zlib";
 import { Status } from "nice-grpc-common";
-import { type Tenant, TenantQueue } from "../../lib/collections/tenant-queue.ts";
+import { type Tenant, TenantQueue } from "../../../lib/collections/tenant-queue.ts";
 import type { GrpcStatus } from "./grpc-status.ts";
 
 /** Returns the error status for a compressed message in an unsupported encoding. The messages match grpc-go's. */

@@ -1,7 +1,7 @@
 // Hand-written codecs for the messages of proto/internal/quoratepb/pipeline.proto, which are on the hot path.
 
-import { putBytes, putVarint, varintLength } from "../../lib/wire/wire-put.ts";
-import { WireError, WireReader } from "../../lib/wire/wire-reader.ts";
+import { putBytes, putVarint, varintLength } from "../../../lib/bytes/wire-put.ts";
+import { WireError, WireReader } from "../../../lib/bytes/wire-reader.ts";
 import type { RequestMetadata } from "../call-context.ts";
 import { isValidMetadataValue } from "./metadata.ts";
 

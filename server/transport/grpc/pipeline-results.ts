@@ -2,9 +2,9 @@
 // in parts, round-robin. A response that has to wait is charged to the send quota and dropped by the same rules as one
 // on its own stream, so that only its own call fails.
 import { Status } from "nice-grpc-common";
+import { queueMicrotask } from "../../../lib/async/microtask.ts";
+import type { MemoryBudget } from "../../../lib/memory-budget.ts";
 import { PipelineResult } from "../../../proto/gen/quoratepb/pipeline.ts";
-import type { MemoryBudget } from "../../lib/memory-budget.ts";
-import { queueMicrotask } from "../../lib/microtask.ts";
 import { DrainRate } from "../drain-rate.ts";
 import type { EncodedMessage } from "./encoded-message.ts";
 import type { GrpcStatus } from "./grpc-status.ts";

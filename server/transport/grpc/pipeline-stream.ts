@@ -1,6 +1,6 @@
 // Connects a Pipeline to its HTTP/2 stream. Requests are never paused: the slots bound what a client can have waiting.
 import { Status } from "nice-grpc-common";
-import { MemoryBudget } from "../../lib/memory-budget.ts";
+import { MemoryBudget } from "../../../lib/memory-budget.ts";
 import { isProxied } from "../call-context.ts";
 import type { RequestHead } from "../hpack/request-head.ts";
 import type { H2Connection } from "../http2/h2-connection.ts";

@@ -1,8 +1,8 @@
 // The server side of a pipeline: many unary calls that share one stream (proto/internal/quoratepb/pipeline.proto). Each
 // is a ServerCall, so handlers and observers cannot tell it from a call with its own stream. This class does no I/O.
 import { Status } from "nice-grpc-common";
+import type { MemoryBudget } from "../../../lib/memory-budget.ts";
 import { PipelineResponse } from "../../../proto/gen/quoratepb/pipeline.ts";
-import type { MemoryBudget } from "../../lib/memory-budget.ts";
 import type { RequestMetadata } from "../call-context.ts";
 import { streamOverheadBytes } from "../limits.ts";
 import type { EncodedMessage } from "./encoded-message.ts";

@@ -2,7 +2,7 @@
 // Unread messages are buffered undecoded, bounded by the stream's flow-control window and the receive budget, which
 // applies backpressure to the client.
 
-import type { MemoryBudget } from "../../lib/memory-budget.ts";
+import type { MemoryBudget } from "../../../lib/memory-budget.ts";
 import type { ConnectionInfo } from "../call-context.ts";
 import type { GrpcStatus } from "./grpc-status.ts";
 import { type CompressionQueue, encodingFailure } from "./message-compression.ts";

@@ -2,10 +2,10 @@
 // its handler. This class runs the handler, applies the deadline and the request budget, and notifies the observer.
 
 import { Status } from "nice-grpc-common";
-import type { Clock, Timer } from "../../../sdk/clock.ts";
-import { InvariantError } from "../../lib/assert.ts";
-import type { MemoryBudget } from "../../lib/memory-budget.ts";
-import { queueMicrotask } from "../../lib/microtask.ts";
+import { InvariantError } from "../../../lib/assert.ts";
+import { queueMicrotask } from "../../../lib/async/microtask.ts";
+import type { MemoryBudget } from "../../../lib/memory-budget.ts";
+import type { Clock, Timer } from "../../../lib/time/clock.ts";
 import {
   type ConnectionInfo,
   type RequestMetadata,

@@ -1,7 +1,7 @@
 // Unary and server-streaming calls, which take exactly one request message. The handler starts when the client
 // half-closes the stream. Usually the message and END_STREAM arrive in one DATA frame, and nothing is copied.
 import { Status } from "nice-grpc-common";
-import { readUint32 } from "../../lib/wire/wire-get.ts";
+import { readUint32 } from "../../../lib/bytes/wire-get.ts";
 import { GrpcCall } from "./grpc-call.ts";
 import type { GrpcStatus } from "./grpc-status.ts";
 import { MessageAssembler, type MessageSink, messagePrefixBytes } from "./message-assembler.ts";

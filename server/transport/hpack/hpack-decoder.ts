@@ -1,7 +1,7 @@
 // HPACK decoder (RFC 7541). Every decoding error is a connection error, because it leaves the two dynamic tables out of
 // sync.
 
-import { assert } from "../../lib/assert.ts";
+import { assert } from "../../../lib/assert.ts";
 import { errorCode, headerTableBytesDefault } from "../http2-constants.ts";
 import { ConnectionError } from "../http2-error.ts";
 import { HeaderField, headerFieldOverheadBytes } from "./header-field.ts";

@@ -1,6 +1,6 @@
 // A protocol-independent HTTP handler interface. http1-adapter.ts serves it over HTTP/1.1, and h2-http-exchange.ts over
 // HTTP/2.
-import { MemoryBudget } from "../../lib/memory-budget.ts";
+import { MemoryBudget } from "../../../lib/memory-budget.ts";
 import type { ConnectionInfo } from "../call-context.ts";
 import { guaranteedConnectionBytes } from "../limits.ts";
 

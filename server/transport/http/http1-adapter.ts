@@ -3,11 +3,11 @@
 
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from "node:http";
 import type { Duplex } from "node:stream";
-import type { Clock, Timer } from "../../../sdk/clock.ts";
-import { nextTurn } from "../../../sdk/internal/clock.ts";
-import { assert } from "../../lib/assert.ts";
-import { sleep } from "../../lib/sleep.ts";
-import { PipeliningLimit } from "../../lib/system/system-pipelining.ts";
+import { assert } from "../../../lib/assert.ts";
+import { PipeliningLimit } from "../../../lib/net/system-pipelining.ts";
+import type { Clock, Timer } from "../../../lib/time/clock.ts";
+import { sleep } from "../../../lib/time/sleep.ts";
+import { nextTurn } from "../../../lib/time/timers.ts";
 import type { ConnectionInfo } from "../call-context.ts";
 import { CallAborted } from "../grpc/grpc-status.ts";
 import { streamOverheadBytes, type TransportLimits } from "../limits.ts";

@@ -2,7 +2,7 @@
 // sends first in both protocols, so detection adds no round trip.
 import { METHODS } from "node:http";
 import type { Socket } from "node:net";
-import type { Clock } from "../../../sdk/clock.ts";
+import type { Clock } from "../../../lib/time/clock.ts";
 import { clientPreface } from "../http2-constants.ts";
 
 export type Protocol =

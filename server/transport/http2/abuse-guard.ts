@@ -1,6 +1,6 @@
 // A token bucket that rate-limits frames that cost the server work but are rarely needed by a well-behaved client.
 // Callers choose what to charge; see `abuseBurst` in limits.ts.
-import type { Clock } from "../../../sdk/clock.ts";
+import type { Clock } from "../../../lib/time/clock.ts";
 
 export class AbuseGuard {
   readonly #clock: Clock;

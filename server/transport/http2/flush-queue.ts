@@ -1,7 +1,7 @@
 // Batches socket writes. Connections with pending output are flushed together after the event loop's I/O phase, so each
 // socket gets one write however many calls completed. Flushing is time-sliced, because writing large responses to many
 // sockets would block the event loop.
-import type { Clock } from "../../../sdk/clock.ts";
+import type { Clock } from "../../../lib/time/clock.ts";
 
 export interface Flushable {
   /** Writes all pending output to the socket. */

@@ -5,9 +5,10 @@
 //
 // Short iterations also matter because libuv accepts only one connection per iteration. While connections arrive,
 // deferred input therefore waits for up to another slice.
-import type { Clock } from "../../../sdk/clock.ts";
-import { type Tenant, TenantQueue } from "../../lib/collections/tenant-queue.ts";
-import type { MemoryBudget } from "../../lib/memory-budget.ts";
+
+import { type Tenant, TenantQueue } from "../../../lib/collections/tenant-queue.ts";
+import type { MemoryBudget } from "../../../lib/memory-budget.ts";
+import type { Clock } from "../../../lib/time/clock.ts";
 
 export interface InputTarget {
   readonly tenant: Tenant;

@@ -1,6 +1,6 @@
 // Parses and stores the client's SETTINGS (RFC 9113 section 6.5).
 
-import { readUint32 } from "../../lib/wire/wire-get.ts";
+import { readUint32 } from "../../../lib/bytes/wire-get.ts";
 import {
   errorCode,
   frameBytesDefault,

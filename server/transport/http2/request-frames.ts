@@ -1,6 +1,6 @@
 // Handles HEADERS, CONTINUATION, DATA and RST_STREAM frames according to the stream states of RFC 9113 section 5.1.
 // Stream errors send RST_STREAM and are charged to the AbuseGuard. Connection errors are thrown.
-import { readUint32 } from "../../lib/wire/wire-get.ts";
+import { readUint32 } from "../../../lib/bytes/wire-get.ts";
 import { HeaderBlockReader } from "../hpack/header-block.ts";
 import type { RequestHead } from "../hpack/request-head.ts";
 import { errorCode, frameFlag } from "../http2-constants.ts";

@@ -1,7 +1,7 @@
 // Tracks a connection's open streams, its recently closed streams, and handlers that outlive their stream. All stream
 // closures go through this class.
 
-import type { MemoryBudget } from "../../lib/memory-budget.ts";
+import type { MemoryBudget } from "../../../lib/memory-budget.ts";
 import { writeRstStream, writeWindowUpdate } from "../frame-writer.ts";
 import { type ErrorCode, errorCode } from "../http2-constants.ts";
 import { streamOverheadBytes } from "../limits.ts";

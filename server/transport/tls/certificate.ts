@@ -2,7 +2,7 @@
 
 import { X509Certificate } from "node:crypto";
 import ipaddr from "ipaddr.js";
-import { decodeLossily } from "../../../sdk/internal/text.ts";
+import { decodeLossily } from "../../../lib/text/decode.ts";
 import type { ClientCertificate } from "../call-context.ts";
 
 /** The organizational unit that makes a certificate identify its user on the HTTP APIs. */

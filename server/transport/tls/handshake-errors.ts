@@ -2,7 +2,7 @@
 
 import type { Socket } from "node:net";
 import { TLSSocket } from "node:tls";
-import type { Logger, LogLevel } from "../../lib/logger.ts";
+import type { Logger, LogLevel } from "../../../lib/log/logger.ts";
 import { peerOf } from "../listen-url.ts";
 import type { Rejection } from "./rejection.ts";
 

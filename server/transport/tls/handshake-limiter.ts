@@ -1,9 +1,9 @@
 // Limits concurrent TLS handshakes, in total and per remote address, so that half-open connections cannot exhaust
 // memory or file descriptors. At a limit an old handshake gives way, so that they cannot lock other clients out either.
 import type { Socket } from "node:net";
-import type { Clock } from "../../../sdk/clock.ts";
-import { EvictionQueue } from "../../lib/collections/eviction-queue.ts";
-import { unmapped } from "../../lib/system/system-dual-stack.ts";
+import { EvictionQueue } from "../../../lib/collections/eviction-queue.ts";
+import { unmapped } from "../../../lib/net/system-dual-stack.ts";
+import type { Clock } from "../../../lib/time/clock.ts";
 import type { EvictableConnections } from "../connection-account.ts";
 
 /**

@@ -1,8 +1,8 @@
 // Reports a certificate rejection to the client in its application protocol, because Node.js cannot send a TLS alert
 // after the handshake.
 import type { TLSSocket } from "node:tls";
-import type { Clock } from "../../../sdk/clock.ts";
-import { putUint32 } from "../../lib/wire/wire-put.ts";
+import { putUint32 } from "../../../lib/bytes/wire-put.ts";
+import type { Clock } from "../../../lib/time/clock.ts";
 import { putFrameHeader } from "../frame-writer.ts";
 import { errorCode, frameHeaderBytes, frameType } from "../http2-constants.ts";
 

@@ -1,7 +1,7 @@
 // The certificates that a CRL file revokes, directly or through the CA that issued them.
 import { X509Certificate } from "node:crypto";
 import type { DetailedPeerCertificate, PeerCertificate, TLSSocket } from "node:tls";
-import { startThread } from "../../lib/system/system-thread.ts";
+import { startThread } from "../../../lib/process/system-thread.ts";
 import { authoritiesOf, isIssuedBy, issuerKey, normalizeSerial } from "./certificate.ts";
 import type { CrlResult, ParsedCrl } from "./crl-worker.ts";
 import type { CertificateProblem } from "./rejection.ts";

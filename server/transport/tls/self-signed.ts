@@ -5,7 +5,7 @@ import { existsSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { readFile, writeFile } from "node:fs/promises";
 import { isIP } from "node:net";
 import { join } from "node:path";
-import { systemDisk } from "../../lib/system/system-disk.ts";
+import { systemDisk } from "../../../lib/files/system-disk.ts";
 import { certificateNames, normalizeAddress } from "./certificate.ts";
 import { algorithm, dayMs, generateKeys, keyPem, library, signingKeyOf, spkiOf } from "./x509-library.ts";
 

@@ -3,7 +3,7 @@
 import type { X509Certificate } from "node:crypto";
 import type { Socket } from "node:net";
 import { createServer, type SecureContext, type SecureContextOptions, type Server, type TLSSocket } from "node:tls";
-import type { Logger } from "../../lib/logger.ts";
+import type { Logger } from "../../../lib/log/logger.ts";
 import { type ClientVerification, verifyClient } from "./client-verifier.ts";
 import { closedInHandshake, handshakeRejection, handshakeTimedOut } from "./handshake-errors.ts";
 import { certificateRejection, type Rejection } from "./rejection.ts";

@@ -1,7 +1,7 @@
 // Reads the certificate, key and CA files of a member. An error names the flag and the file.
 import { createPrivateKey, X509Certificate } from "node:crypto";
 import { readFileSync } from "node:fs";
-import { decodePem } from "../../../sdk/internal/pem.ts";
+import { decodePem } from "../../../lib/net/pem.ts";
 
 function loading<Result>(flag: string, path: string, load: () => Result): Result {
   try {

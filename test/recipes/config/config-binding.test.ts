@@ -7,6 +7,7 @@ import Joi from "joi";
 import * as v from "valibot";
 import { z } from "zod";
 import { z as z3 } from "zod/v3";
+import { systemClock } from "../../../lib/time/timers.ts";
 import { type ConfigSourceState, type StaticConfigSource, treeOf } from "../../../recipes/config/config-sources.ts";
 import { isTree, PathPatterns, pathText, withValueAt } from "../../../recipes/config/config-tree.ts";
 import { ConfigValidator } from "../../../recipes/config/config-validator.ts";
@@ -14,7 +15,6 @@ import { parseDocument } from "../../../recipes/config/config-value.ts";
 import { PassPacer } from "../../../recipes/config/pass-pacer.ts";
 import { ConfigError, type ConfigSource, envSource, loadConfig } from "../../../recipes/index.ts";
 import type { StandardSchema } from "../../../sdk/index.ts";
-import { systemClock } from "../../../sdk/internal/clock.ts";
 import { toVariables } from "../../../tools/cli/config/environment.ts";
 import { fc } from "../../support/fast-check.ts";
 import {

@@ -7,6 +7,8 @@ import { syncBuiltinESMExports } from "node:module";
 import { mock, test } from "node:test";
 import { isDeepStrictEqual } from "node:util";
 import { z } from "zod";
+import { replaceFile } from "../../../lib/files/atomic-file.ts";
+import { createRandom, type Random } from "../../../lib/seeded-random.ts";
 import {
   type Config,
   ConfigReleases,
@@ -16,8 +18,6 @@ import {
   releaseSource,
 } from "../../../recipes/index.ts";
 import { type Client, op } from "../../../sdk/index.ts";
-import { replaceFile } from "../../../sdk/internal/atomic-file.ts";
-import { createRandom, type Random } from "../../../server/lib/random.ts";
 import { type SimulatedClient, simulate } from "../../support/simulation.ts";
 import { sleep, waitFor } from "../../support/wait.ts";
 import { silent, startWith } from "./releases/releases-support.ts";

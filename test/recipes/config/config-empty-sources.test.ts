@@ -6,6 +6,7 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { isDeepStrictEqual } from "node:util";
 import { z } from "zod";
+import { createRandom, type Random } from "../../../lib/seeded-random.ts";
 import {
   type Config,
   ConfigError,
@@ -18,7 +19,6 @@ import {
   releaseSource,
 } from "../../../recipes/index.ts";
 import { type Client, op, QuorateError } from "../../../sdk/index.ts";
-import { createRandom, type Random } from "../../../server/lib/random.ts";
 import { searchSeed } from "../../support/seed.ts";
 import { tempDir } from "../../support/temp-dir.ts";
 import { waitFor } from "../../support/wait.ts";

@@ -4,6 +4,7 @@ import { truncateSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { z } from "zod";
+import { isTooDeep } from "../../../lib/text/json-fields.ts";
 import { parseDocument } from "../../../recipes/config/config-value.ts";
 import {
   ConfigReleases,
@@ -16,7 +17,6 @@ import {
   Registry,
 } from "../../../recipes/index.ts";
 import { jsonCodec } from "../../../sdk/index.ts";
-import { isTooDeep } from "../../../sdk/internal/json-fields.ts";
 import { fc } from "../../support/fast-check.ts";
 import { tempDir } from "../../support/temp-dir.ts";
 import { eachTarget } from "../support.ts";

@@ -6,6 +6,7 @@ import { join } from "node:path";
 import { after, test } from "node:test";
 import { isDeepStrictEqual } from "node:util";
 import { z } from "zod";
+import { createRandom, type Random } from "../../../lib/seeded-random.ts";
 import { type Path, valueAt, withValueAt } from "../../../recipes/config/config-tree.ts";
 import {
   ConfigError,
@@ -19,7 +20,6 @@ import {
   releaseSource,
 } from "../../../recipes/index.ts";
 import { connect, type StandardSchema } from "../../../sdk/index.ts";
-import { createRandom, type Random } from "../../../server/lib/random.ts";
 import { startTestServer } from "../../../server/testing/index.ts";
 import { iterations } from "../../support/iterations.ts";
 import { searchSeed } from "../../support/seed.ts";

@@ -3,8 +3,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Election, type Leader, OwnershipLostError, openSession } from "../../../recipes/index.ts";
+import { formatLeaseId } from "../../../sdk/for-recipes.ts";
 import { op, QuorateError, TimeoutError } from "../../../sdk/index.ts";
-import { formatLeaseId } from "../../../sdk/internal.ts";
 import { rejection } from "../../sdk/harness.ts";
 import { connectWithFaults, delayWrite } from "../../support/faults.ts";
 import { simulate } from "../../support/simulation.ts";

@@ -1,12 +1,12 @@
 // Real contenders of every kind come and go. Each tool must name as holders exactly those whose acquisition has returned.
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { createRandom } from "../../../lib/seeded-random.ts";
+import { systemClock } from "../../../lib/time/system-clock.ts";
 import { Election, Mutex, openSession, ReadWriteLock, Semaphore, type Session } from "../../../recipes/index.ts";
 import { findRecordedJobs } from "../../../recipes/inspect/jobs.ts";
 import { findLocks, findLocksBelow } from "../../../recipes/inspect/lock-scan.ts";
 import { type Client, connect } from "../../../sdk/index.ts";
-import { createRandom } from "../../../server/lib/random.ts";
-import { systemClock } from "../../../server/lib/system/system-clock.ts";
 import { startTestServer } from "../../../server/testing/index.ts";
 import { LockView } from "../../../tools/console/live/lock-view.ts";
 import { explain } from "../../../tools/diagnostics/index.ts";

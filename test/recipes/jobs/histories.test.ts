@@ -3,9 +3,9 @@
 import assert from "node:assert/strict";
 import { subscribe, unsubscribe } from "node:diagnostics_channel";
 import { once as nextEvent } from "node:events";
+import { createRandom, type Random } from "../../../lib/seeded-random.ts";
 import { JobHandle, type RecipeDiagnostics, runOnce, startSchedule, startSingleton } from "../../../recipes/index.ts";
 import type { QuorateError } from "../../../sdk/index.ts";
-import { createRandom, type Random } from "../../../server/lib/random.ts";
 import { isLongRun } from "../../support/iterations.ts";
 import { searchSeed } from "../../support/seed.ts";
 import { type SimulatedClient, type Simulation, simulate } from "../../support/simulation.ts";

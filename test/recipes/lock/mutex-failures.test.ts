@@ -10,8 +10,8 @@ import {
   runOnce,
   SessionLostError,
 } from "../../../recipes/index.ts";
+import { formatLeaseId } from "../../../sdk/for-recipes.ts";
 import { AbortError, op } from "../../../sdk/index.ts";
-import { formatLeaseId } from "../../../sdk/internal.ts";
 import { rejection } from "../../sdk/harness.ts";
 import { connectWithFaults, delayWrite } from "../../support/faults.ts";
 import { simulate } from "../../support/simulation.ts";

@@ -3,9 +3,9 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { createRandom } from "../../../lib/seeded-random.ts";
 import { type HeldLock, openSession, Semaphore } from "../../../recipes/index.ts";
 import { op } from "../../../sdk/index.ts";
-import { createRandom } from "../../../server/lib/random.ts";
 import { seedFromEnvironment } from "../../support/seed.ts";
 import { simulate } from "../../support/simulation.ts";
 import { waitFor } from "../../support/wait.ts";

@@ -10,6 +10,7 @@ import { NestApplicationContext, NestFactory } from "@nestjs/core";
 import { ClientTCP, MessagePattern } from "@nestjs/microservices";
 import { firstValueFrom } from "rxjs";
 import { z } from "zod";
+import { createDeferred } from "../../../lib/async/abort.ts";
 import {
   Config,
   clusterSource,
@@ -21,7 +22,6 @@ import {
 } from "../../../recipes/index.ts";
 import { ClusterCron, currentLock, InjectFetch, QuorateModule, WithLock } from "../../../recipes/nestjs/index.ts";
 import { Client } from "../../../sdk/index.ts";
-import { createDeferred } from "../../../sdk/internal/abort.ts";
 import { freePorts } from "../../support/free-ports.ts";
 import { tempDir } from "../../support/temp-dir.ts";
 import { waitFor } from "../../support/wait.ts";

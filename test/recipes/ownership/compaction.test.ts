@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { subscribe, unsubscribe } from "node:diagnostics_channel";
 import { test } from "node:test";
 import { Mutex, OwnershipLostError } from "../../../recipes/index.ts";
-import type { CallDiagnostics, WatchDiagnostics } from "../../../sdk/internal.ts";
+import type { CallDiagnostics, WatchDiagnostics } from "../../../sdk/for-recipes.ts";
 import { simulate } from "../../support/simulation.ts";
 import { waitFor } from "../../support/wait.ts";
 import { connectThroughProxy, eachTarget } from "../support.ts";

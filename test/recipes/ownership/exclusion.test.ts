@@ -5,8 +5,8 @@ import { test } from "node:test";
 import { KeyValue } from "../../../proto/gen/mvccpb/kv.ts";
 import { Election, Mutex, Queue, ReadWriteLock, runOnce, Semaphore } from "../../../recipes/index.ts";
 import { minEmptyJoins } from "../../../recipes/ownership/queue-entry.ts";
+import { formatLeaseId } from "../../../sdk/for-recipes.ts";
 import { type Client, op } from "../../../sdk/index.ts";
-import { formatLeaseId } from "../../../sdk/internal.ts";
 import { eachTarget } from "../../sdk/harness.ts";
 import { waitFor } from "../../support/wait.ts";
 

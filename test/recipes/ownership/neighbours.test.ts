@@ -2,9 +2,9 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { repeat } from "../../../lib/time/timers.ts";
 import { Election, Mutex, openSession } from "../../../recipes/index.ts";
-import { repeat } from "../../../sdk/internal/clock.ts";
-import { formatLeaseId } from "../../../sdk/internal.ts";
+import { formatLeaseId } from "../../../sdk/for-recipes.ts";
 import { simulate } from "../../support/simulation.ts";
 import { sleep, waitFor } from "../../support/wait.ts";
 import { connectThroughProxy, eachTarget } from "../support.ts";

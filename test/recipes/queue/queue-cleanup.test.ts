@@ -2,8 +2,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Queue } from "../../../recipes/index.ts";
+import { rpcMethods, type wire } from "../../../sdk/for-recipes.ts";
 import { type Client, op } from "../../../sdk/index.ts";
-import { rpcMethods, type wire } from "../../../sdk/internal.ts";
 import { simulate } from "../../support/simulation.ts";
 import { sleep, waitFor } from "../../support/wait.ts";
 import { eachTarget, keysBelow } from "../support.ts";

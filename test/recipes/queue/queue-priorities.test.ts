@@ -2,11 +2,11 @@
 // Due items are not moved to the ready range, because that would write each of them once more.
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { systemRandom } from "../../../lib/random.ts";
+import { systemClock } from "../../../lib/time/timers.ts";
 import { Queue } from "../../../recipes/index.ts";
 import { generateId, QueueLayout } from "../../../recipes/queue/layout.ts";
 import { type Client, op } from "../../../sdk/index.ts";
-import { systemClock } from "../../../sdk/internal/clock.ts";
-import { systemRandom } from "../../../sdk/internal/random.ts";
 import { waitFor } from "../../support/wait.ts";
 import { eachTarget } from "../support.ts";
 

@@ -1,13 +1,13 @@
 // A consumer reads a backlog ahead, and claims items together with acknowledgements. Neither may change what it delivers.
 import assert from "node:assert/strict";
 import { mock } from "node:test";
+import { createRandom } from "../../../lib/seeded-random.ts";
 import { openSession, Queue } from "../../../recipes/index.ts";
 import { WaitDeadline } from "../../../recipes/internal/waiting.ts";
 import { Finder } from "../../../recipes/queue/finder.ts";
 import { QueueLayout } from "../../../recipes/queue/layout.ts";
 import { ReadAhead } from "../../../recipes/queue/read-ahead.ts";
 import type { Client } from "../../../sdk/index.ts";
-import { createRandom } from "../../../server/lib/random.ts";
 import { searchSeed } from "../../support/seed.ts";
 import { type Simulation, simulate } from "../../support/simulation.ts";
 import { sleep, waitFor } from "../../support/wait.ts";

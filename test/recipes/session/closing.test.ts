@@ -7,6 +7,7 @@ import { createServer as createHttp2Server } from "node:http2";
 import type { AddressInfo } from "node:net";
 import { test } from "node:test";
 import { fastify } from "fastify";
+import { createDeferred } from "../../../lib/async/abort.ts";
 import { fastifyQuorate } from "../../../recipes/fastify/index.ts";
 import {
   connectService,
@@ -26,7 +27,6 @@ import {
   startSingleton,
 } from "../../../recipes/index.ts";
 import type { Client } from "../../../sdk/index.ts";
-import { createDeferred } from "../../../sdk/internal/abort.ts";
 import { rejection } from "../../sdk/harness.ts";
 import { waitFor } from "../../support/wait.ts";
 import { eachTarget, isSettled } from "../support.ts";

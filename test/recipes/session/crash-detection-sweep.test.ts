@@ -1,8 +1,8 @@
 // Sweeps faults and their lengths over a lock whose session has `revokeOnDisconnect`, while another client waits for it.
 import assert from "node:assert/strict";
+import { createRandom } from "../../../lib/seeded-random.ts";
 import { Mutex, openSession, Registry } from "../../../recipes/index.ts";
 import { bindMethod, leaseMethods } from "../../../sdk/call/methods.ts";
-import { createRandom } from "../../../server/lib/random.ts";
 import { announceExit } from "../../robustness/sim/connection-faults.ts";
 import type { Route } from "../../robustness/sim/recipes/client-network.ts";
 import { leaderOf } from "../../robustness/sim/world.ts";

@@ -3,6 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { fastify } from "fastify";
+import { systemClock } from "../../../lib/time/timers.ts";
 import { fastifyQuorate } from "../../../recipes/fastify/index.ts";
 import {
   acquireLocks,
@@ -17,7 +18,6 @@ import {
   type ServiceOptions,
 } from "../../../recipes/index.ts";
 import type { Client } from "../../../sdk/index.ts";
-import { systemClock } from "../../../sdk/internal/clock.ts";
 import { simulate } from "../../support/simulation.ts";
 import { sleep, waitFor } from "../../support/wait.ts";
 import { eachTarget, isSettled } from "../support.ts";

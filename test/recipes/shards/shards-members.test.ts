@@ -1,10 +1,10 @@
 // Which tasks get calls, which members get tasks, and members that share an address, in virtual time.
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { createDeferred } from "../../../lib/async/abort.ts";
 import { type ShardContext, type Shards, startShards, watchShards } from "../../../recipes/index.ts";
 import { StandAside } from "../../../recipes/shards/stand-aside.ts";
 import type { Client } from "../../../sdk/index.ts";
-import { createDeferred } from "../../../sdk/internal/abort.ts";
 import { simulate } from "../../support/simulation.ts";
 import { sleep, waitFor } from "../../support/wait.ts";
 import { serveShard, sharesOf } from "../support.ts";

@@ -1,6 +1,7 @@
 // The rules of shards that depend on time, in virtual time, and a model of the assignment.
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { createDeferred } from "../../../lib/async/abort.ts";
 import {
   defaultSession,
   type ShardContext,
@@ -12,7 +13,6 @@ import {
 import { assign, rankOf } from "../../../recipes/shards/assignment.ts";
 import type { Entry } from "../../../recipes/shards/layout.ts";
 import { type Client, op } from "../../../sdk/index.ts";
-import { createDeferred } from "../../../sdk/internal/abort.ts";
 import { fc } from "../../support/fast-check.ts";
 import { simulate } from "../../support/simulation.ts";
 import { sleep, waitFor } from "../../support/wait.ts";

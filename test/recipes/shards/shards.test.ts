@@ -7,6 +7,7 @@ import { createServer as createSecureServer } from "node:https";
 import type { AddressInfo } from "node:net";
 import { test } from "node:test";
 import type { ConnectionOptions } from "node:tls";
+import { createDeferred } from "../../../lib/async/abort.ts";
 import {
   openSession,
   type ShardContext,
@@ -16,7 +17,6 @@ import {
   watchShards,
 } from "../../../recipes/index.ts";
 import { type Client, op } from "../../../sdk/index.ts";
-import { createDeferred } from "../../../sdk/internal/abort.ts";
 import { TestPki } from "../../server/transport/support/certificates.ts";
 import { waitFor } from "../../support/wait.ts";
 import { listen } from "../registry/backends.ts";

@@ -1,12 +1,12 @@
 // The kinds of damage, and the moments in a member's life at which an operator may force a new cluster from it.
 import { existsSync, mkdirSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { basename, join } from "node:path";
+import { systemDisk } from "../../../lib/files/system-disk.ts";
+import { noMetrics } from "../../../lib/metrics.ts";
+import { systemClock } from "../../../lib/time/system-clock.ts";
 import { currentGeneration } from "../../../server/core/storage/generations.ts";
 import { LmdbStore } from "../../../server/core/storage/lmdb-store.ts";
 import { isSegmentName, segmentDataStart } from "../../../server/core/wal/segment.ts";
-import { noMetrics } from "../../../server/lib/metrics/metrics.ts";
-import { systemClock } from "../../../server/lib/system/system-clock.ts";
-import { systemDisk } from "../../../server/lib/system/system-disk.ts";
 import { setAside } from "../../../server/lifecycle/datadir/set-aside.ts";
 import { joinFlagsOf } from "../../support/secure-cluster.ts";
 import { readyText } from "../../support/server-under-test.ts";

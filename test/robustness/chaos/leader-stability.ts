@@ -1,7 +1,8 @@
 // Measures elections, lost leases and write latency during a member's stall, a slow leader disk, and a large snapshot
 // transfer. Usage: `node dist/test/robustness/chaos/leader-stability.js [--mebibytes 200]`.
+
+import type { LeaseHandle } from "../../../sdk/for-recipes.ts";
 import { type Client, connect } from "../../../sdk/index.ts";
-import type { LeaseHandle } from "../../../sdk/internal.ts";
 import { sleep } from "../../support/wait.ts";
 import { Cluster, failpointMember } from "./cluster/cluster.ts";
 import { quantile } from "./failover.ts";

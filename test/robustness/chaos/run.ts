@@ -1,5 +1,5 @@
 // One chaos run: starts a cluster, runs clients under faults, and checks the results.
-import { createRandom, type Random } from "../../../server/lib/random.ts";
+import { createRandom, type Random } from "../../../lib/seeded-random.ts";
 import { sleep } from "../../support/wait.ts";
 import { audit } from "./audit.ts";
 import { Cluster, failpointMember } from "./cluster/cluster.ts";

@@ -1,10 +1,10 @@
 // Compares the stores of stopped members table by table, including data that no request exposes.
 import { createHash } from "node:crypto";
 import { join } from "node:path";
+import { noMetrics } from "../../../lib/metrics.ts";
+import { systemClock } from "../../../lib/time/system-clock.ts";
 import { LmdbStore } from "../../../server/core/storage/lmdb-store.ts";
 import { type TableName, tableNames } from "../../../server/core/storage/tables.ts";
-import { noMetrics } from "../../../server/lib/metrics/metrics.ts";
-import { systemClock } from "../../../server/lib/system/system-clock.ts";
 import type { Cluster } from "./cluster/cluster.ts";
 
 /** Tables with member-specific rows, which may differ. */

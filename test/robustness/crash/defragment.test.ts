@@ -5,11 +5,11 @@ import { cpSync, mkdirSync, readdirSync, rmSync, statSync, writeFileSync } from 
 import { join } from "node:path";
 import { test } from "node:test";
 import { createChannel, createClient } from "nice-grpc";
+import { noMetrics } from "../../../lib/metrics.ts";
+import { systemClock } from "../../../lib/time/system-clock.ts";
 import { MaintenanceDefinition } from "../../../proto/gen/etcdserverpb/rpc.ts";
 import { removeObsoleteGenerations } from "../../../server/core/storage/generations.ts";
 import { LmdbStore } from "../../../server/core/storage/lmdb-store.ts";
-import { noMetrics } from "../../../server/lib/metrics/metrics.ts";
-import { systemClock } from "../../../server/lib/system/system-clock.ts";
 import { encodeChanges } from "../../server/core/storage/stores.ts";
 import { createMemoryLogger } from "../../server/transport/support/test-mux.ts";
 import { startLocalMember } from "../../support/local-member.ts";

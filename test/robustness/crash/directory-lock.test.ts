@@ -4,7 +4,7 @@ import { spawnSync } from "node:child_process";
 import { lstatSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
-import { systemClock } from "../../../server/lib/system/system-clock.ts";
+import { systemClock } from "../../../lib/time/system-clock.ts";
 import { DataDirLockedError, type LockPlatform, lockDir } from "../../../server/lifecycle/datadir/dir-lock.ts";
 import { launch, type TestProcess } from "../../support/process.ts";
 import { tempDir } from "../../support/temp-dir.ts";
@@ -12,7 +12,7 @@ import { VirtualClock } from "../../support/virtual-clock.ts";
 
 const program = `
   import { lockDir } from ${JSON.stringify(new URL("../../../server/lifecycle/datadir/dir-lock.js", import.meta.url).href)};
-  import { systemClock } from ${JSON.stringify(new URL("../../../server/lib/system/system-clock.js", import.meta.url).href)};
+  import { systemClock } from ${JSON.stringify(new URL("../../../lib/time/system-clock.js", import.meta.url).href)};
   setInterval(() => undefined, 1000);
   try {
     await lockDir(process.argv[1], { clock: systemClock, onLost: () => process.exit(5) });

@@ -7,11 +7,11 @@ import { closeSync, openSync, readdirSync, rmSync, statSync, truncateSync, write
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
 import { ClientError, Status } from "nice-grpc";
+import { systemDisk } from "../../../lib/files/system-disk.ts";
+import { noMetrics } from "../../../lib/metrics.ts";
+import { systemClock } from "../../../lib/time/system-clock.ts";
 import type { TableChange } from "../../../server/core/storage/backend.ts";
 import { LmdbStore } from "../../../server/core/storage/lmdb-store.ts";
-import { noMetrics } from "../../../server/lib/metrics/metrics.ts";
-import { systemClock } from "../../../server/lib/system/system-clock.ts";
-import { systemDisk } from "../../../server/lib/system/system-disk.ts";
 import { encodeChanges } from "../../server/core/storage/stores.ts";
 import { tempDir } from "../../support/temp-dir.ts";
 import { sleep } from "../../support/wait.ts";

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { join } from "node:path";
 import { test } from "node:test";
-import { type Logger, silentLogger } from "../../../server/lib/logger.ts";
+import { type Logger, silentLogger } from "../../../lib/log/logger.ts";
 import { startLocalMember } from "../../support/local-member.ts";
 import { tempDir } from "../../support/temp-dir.ts";
 

@@ -2,9 +2,9 @@
 // acknowledged data each time.
 import assert from "node:assert/strict";
 import { ClientError, Status } from "nice-grpc";
+import { createRandom, type Random } from "../../../lib/seeded-random.ts";
 import { Compare_CompareResult, Compare_CompareTarget } from "../../../proto/gen/etcdserverpb/rpc.ts";
 import { Event_EventType } from "../../../proto/gen/mvccpb/kv.ts";
-import { createRandom, type Random } from "../../../server/lib/random.ts";
 import { quorateTarget, type ServerUnderTest } from "../../support/server-under-test.ts";
 import { sleep } from "../../support/wait.ts";
 import { allKeys, onlyRequest, openWire, type Wire } from "../../support/wire.ts";

@@ -3,8 +3,8 @@
 import assert from "node:assert/strict";
 import { copyFileSync, mkdirSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
+import { shellQuote } from "../../../lib/text/shell-quote.ts";
 import { type Client, type ClientOptions, connect } from "../../../sdk/index.ts";
-import { shellQuote } from "../../../sdk/internal/shell-quote.ts";
 import { isTimeout } from "../../../tools/cli/commands/doctor.ts";
 import type { Finding } from "../../../tools/diagnostics/index.ts";
 import { type Authority, TestPki } from "../../server/transport/support/certificates.ts";

@@ -1,6 +1,6 @@
 // Perturbs a legal history to imitate a real violation: a wrong or stale response, a lost or duplicated write, or a
 // shifted time. The result may still be linearizable.
-import type { Random } from "../../../server/lib/random.ts";
+import type { Random } from "../../../lib/seeded-random.ts";
 import type { KeyValue, Operation, Result } from "./operation.ts";
 import { pick } from "./random-requests.ts";
 

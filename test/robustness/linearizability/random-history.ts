@@ -1,6 +1,6 @@
 // Generates histories that are linearizable by construction, by running clients against the sequential model. Some
 // requests and responses are lost, and some requests are applied long after the client gave up.
-import type { Random } from "../../../server/lib/random.ts";
+import type { Random } from "../../../lib/seeded-random.ts";
 import type { Operation, Request, Result, RevisionChanges } from "./operation.ts";
 import { pick, RequestDrawer, type RequestMix } from "./random-requests.ts";
 import { StoreModel } from "./store-model.ts";

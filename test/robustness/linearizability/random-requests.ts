@@ -1,5 +1,5 @@
 // Generates random requests. Values are unique, so each read identifies the write that it observed.
-import type { Random } from "../../../server/lib/random.ts";
+import type { Random } from "../../../lib/seeded-random.ts";
 import type { Compare, Keys, RangeRequest, Request, TxnRequest, TxnStep } from "./operation.ts";
 
 /** The key space and the weight of each kind of request. A weight of 0 disables the kind. */

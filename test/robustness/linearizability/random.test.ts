@@ -2,7 +2,7 @@
 // force.
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { createRandom, type Random } from "../../../server/lib/random.ts";
+import { createRandom, type Random } from "../../../lib/seeded-random.ts";
 import { iterations } from "../../support/iterations.ts";
 import { seedFromEnvironment } from "../../support/seed.ts";
 import { isLegalByForce } from "./brute-force.ts";

@@ -1,12 +1,12 @@
 // A reference model of authorization. It tracks the auth commands in the log and decides whether a simple write was
 // permitted at its log position. Every member must reach the same decision, also on replay.
 
+import type { ByteString } from "../../../lib/bytes/byte-string.ts";
 import type { Principal } from "../../../server/core/state/auth/auth-command.ts";
 import { rootName } from "../../../server/core/state/auth/auth-store.ts";
 import type { Permission } from "../../../server/core/state/auth/user-role-codec.ts";
 import type { Command } from "../../../server/core/state/command.ts";
 import type { KeyRange } from "../../../server/core/state/key-range.ts";
-import type { ByteString } from "../../../server/lib/byte-string.ts";
 
 const isIn = (key: ByteString, range: KeyRange): boolean =>
   range.kind === "key" ? key === range.key : key >= range.from && (range.to === undefined || key < range.to);

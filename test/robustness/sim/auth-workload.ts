@@ -1,10 +1,10 @@
 // Changes users, roles and permissions concurrently with the workload.
 
+import type { ByteString } from "../../../lib/bytes/byte-string.ts";
+import type { Random } from "../../../lib/seeded-random.ts";
 import type { AuthCommand } from "../../../server/core/state/auth/auth-command.ts";
 import { rootName } from "../../../server/core/state/auth/auth-store.ts";
 import type { KeyRange } from "../../../server/core/state/key-range.ts";
-import type { ByteString } from "../../../server/lib/byte-string.ts";
-import type { Random } from "../../../server/lib/random.ts";
 import { pick, serving, type World } from "./world.ts";
 
 const users = ["user1", "user2", "user3"] as const;

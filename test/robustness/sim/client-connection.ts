@@ -1,14 +1,14 @@
 // The simulated connection from clients to a member. Requests are delayed and may be dropped, as may responses. On the
 // member, it stands in for the gRPC services and calls the replica.
 
+import type { ByteString } from "../../../lib/bytes/byte-string.ts";
+import type { Random } from "../../../lib/seeded-random.ts";
 import { ReplicaError, type ReplicaErrorCode } from "../../../server/core/replica/errors.ts";
 import { rootName } from "../../../server/core/state/auth/auth-store.ts";
 import { authorize } from "../../../server/core/state/auth/authorize.ts";
 import type { RangeOperation } from "../../../server/core/state/command.ts";
 import { StateError } from "../../../server/core/state/errors.ts";
 import type { RangeResult } from "../../../server/core/state/range-read.ts";
-import type { ByteString } from "../../../server/lib/byte-string.ts";
-import type { Random } from "../../../server/lib/random.ts";
 import type { MemberCore } from "../../../server/member/core.ts";
 import type { Operation, Outcome, Request, Result } from "../linearizability/operation.ts";
 import type { SerializableRead } from "../linearizability/serializable-check.ts";

@@ -1,6 +1,6 @@
 // Simulated KV and lease clients. Each sends one request at a time and records the responses with their times.
-import type { ByteString } from "../../../server/lib/byte-string.ts";
-import type { Random } from "../../../server/lib/random.ts";
+import type { ByteString } from "../../../lib/bytes/byte-string.ts";
+import type { Random } from "../../../lib/seeded-random.ts";
 import type { LeaseRecord } from "../linearizability/lease-check.ts";
 import { RequestDrawer } from "../linearizability/random-requests.ts";
 import type { SimMember } from "./sim-member.ts";

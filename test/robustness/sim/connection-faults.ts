@@ -1,6 +1,6 @@
 // Connection-level events: resets, and the refused redials that hint at a member's exit. A hint is true after a process
 // has exited, and false if a firewall rejects connections to a live one.
-import type { Random } from "../../../server/lib/random.ts";
+import type { Random } from "../../../lib/seeded-random.ts";
 import type { SimMember } from "./sim-member.ts";
 import { leaderOf, pick, running, type World } from "./world.ts";
 

@@ -1,8 +1,8 @@
 // The recovery phase: all faults are removed, and the cluster must converge. Every member must be serving with the same
 // applied index and state, every lease must expire, and reads and writes must succeed on each member.
 
+import type { Random } from "../../../lib/seeded-random.ts";
 import { rootName } from "../../../server/core/state/auth/auth-store.ts";
-import type { Random } from "../../../server/lib/random.ts";
 import type { InitialPeer } from "../../../server/lifecycle/datadir/identity.ts";
 import type { LeaseBounds } from "../linearizability/lease-check.ts";
 import type { Request } from "../linearizability/operation.ts";

@@ -1,8 +1,8 @@
 // Simulates bit rot in the WAL.
 
+import type { Random } from "../../../lib/seeded-random.ts";
 import { emptyHardState, noEntryId } from "../../../server/core/raft/types.ts";
 import { recoverWal } from "../../../server/core/wal/recover.ts";
-import type { Random } from "../../../server/lib/random.ts";
 import type { SimMember } from "./sim-member.ts";
 import { pick } from "./world.ts";
 

@@ -1,7 +1,7 @@
 // Stages the rare case in which a wiped voter could lose an acknowledged write. The voter acknowledges an entry that a
 // minority never received, loses its disk, and restarts together with that minority before the other members. If its
 // vote counted, they would form a quorum.
-import type { Random } from "../../../server/lib/random.ts";
+import type { Random } from "../../../lib/seeded-random.ts";
 import type { SimMember } from "./sim-member.ts";
 import { leaderOf, running, type World } from "./world.ts";
 

@@ -2,9 +2,9 @@
 // kinds and frequency of faults. Many seeds disable some kinds entirely, because one fault can mask a bug that another
 // exposes (swarm testing).
 
+import type { Random } from "../../../lib/seeded-random.ts";
 import type { MaintenanceIntervals } from "../../../server/core/replica/maintenance/maintenance-intervals.ts";
 import type { WatchLimits } from "../../../server/core/watch/watch-stream.ts";
-import type { Random } from "../../../server/lib/random.ts";
 
 /** The kinds of fault. Each run assigns them weights; 0 disables a kind. */
 export const faultKinds = [

@@ -1,6 +1,8 @@
 // Runs a cluster that manages its own membership: machines join, lose their data volumes and die, and the joining
 // member or the leader crashes at each step. The ordinary faults and checks apply too.
 
+import type { LogFields } from "../../../lib/log/logger.ts";
+import type { Random } from "../../../lib/seeded-random.ts";
 import {
   configuredSize,
   credentialPrefix,
@@ -12,8 +14,6 @@ import {
 import { credentialDigest } from "../../../server/core/state/cluster/member-id.ts";
 import type { Command } from "../../../server/core/state/command.ts";
 import { supportedFeatureVersions } from "../../../server/core/state/feature-version.ts";
-import type { LogFields } from "../../../server/lib/logger.ts";
-import type { Random } from "../../../server/lib/random.ts";
 import type { MemberCore } from "../../../server/member/core.ts";
 import type { JoinStep } from "./probes.ts";
 import { RepairFaults } from "./repair-faults.ts";

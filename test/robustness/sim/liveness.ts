@@ -1,10 +1,10 @@
 // The liveness check. Slow links, links that bulk writes saturate, and clients that stop reading are not failures: under
 // them the leader must stay, and every voter must serve each request at the first attempt.
 
+import type { Random } from "../../../lib/seeded-random.ts";
 import { rootName } from "../../../server/core/state/auth/auth-store.ts";
 import { StateError } from "../../../server/core/state/errors.ts";
 import type { WatchStream } from "../../../server/core/watch/watch-stream.ts";
-import type { Random } from "../../../server/lib/random.ts";
 import type { Keys, Request, Result } from "../linearizability/operation.ts";
 import { toCommand, toRange } from "./requests.ts";
 import type { SimMember } from "./sim-member.ts";

@@ -1,11 +1,11 @@
 // Injects faults: crashes, partitions, process pauses, disk failures and ill-timed operator actions. It never violates
 // the durability assumption that a majority of disks keep their acknowledged data.
 
+import type { Random } from "../../../lib/seeded-random.ts";
 import type { Message } from "../../../server/core/raft/message.ts";
 import { ReplicaError } from "../../../server/core/replica/errors.ts";
 import { rootName } from "../../../server/core/state/auth/auth-store.ts";
 import { StateError } from "../../../server/core/state/errors.ts";
-import type { Random } from "../../../server/lib/random.ts";
 import type { InitialPeer } from "../../../server/lifecycle/datadir/identity.ts";
 import { giveFalseHints, rejectConnections, resetConnections } from "./connection-faults.ts";
 import { corruptWal } from "./corrupt-wal.ts";

@@ -1,6 +1,6 @@
 // The simulated peer network: latency, bandwidth, loss, duplication, reordering and partitions. It does not inspect
 // messages.
-import type { Random } from "../../../server/lib/random.ts";
+import type { Random } from "../../../lib/seeded-random.ts";
 import type { FaultProfile } from "./fault-profile.ts";
 import type { Scheduler } from "./scheduler.ts";
 

@@ -1,9 +1,9 @@
 // The ground truth of a run: every applied entry, every revision with its changes, and every lease expiry. It observes
 // all members and reports a violation as soon as two differ in an entry or its effect.
 
+import { crc32 } from "../../../lib/bytes/crc32.ts";
 import type { Event } from "../../../server/core/state/mvcc/events.ts";
 import type { StateMachine } from "../../../server/core/state/state-machine.ts";
-import { crc32 } from "../../../server/lib/crc32.ts";
 import type { KeyValue, RevisionChanges } from "../linearizability/operation.ts";
 import type { WatchTruth } from "../linearizability/watch-check.ts";
 import { AuthModel } from "./auth-model.ts";

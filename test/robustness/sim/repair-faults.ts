@@ -1,10 +1,10 @@
 // The faults and checks of the repair scenario. It corrupts or deletes the store or the WAL of one, two or all members,
 // and checks that no repair destroys data. An operator steps in only if the cluster cannot be expected to heal by itself.
 
+import type { Random } from "../../../lib/seeded-random.ts";
 import { credentialSetting } from "../../../server/core/replica/membership/records.ts";
 import { credentialDigest } from "../../../server/core/state/cluster/member-id.ts";
 import { dataFiles } from "../../../server/lib/data-files.ts";
-import type { Random } from "../../../server/lib/random.ts";
 import { localRejoinFile, readRejoinFile } from "../../../server/lifecycle/bootstrap/rejoin-file.ts";
 import { corruptWal } from "./corrupt-wal.ts";
 import type { SimHost } from "./sim-host.ts";

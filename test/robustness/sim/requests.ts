@@ -1,4 +1,6 @@
 // Converts the checker's requests to server commands, as the KV service would, and converts the results back.
+
+import { WireReader } from "../../../lib/bytes/wire-reader.ts";
 import {
   DeleteRangeRequest,
   type RequestOp,
@@ -20,7 +22,6 @@ import {
   decodeTxn,
   encodeCompaction,
 } from "../../../server/core/state/request-codec.ts";
-import { WireReader } from "../../../server/lib/wire/wire-reader.ts";
 import type {
   Compare,
   Keys,

@@ -1,7 +1,7 @@
 // Scripted faults with a known outcome, run without other faults. A follower with a full or one-way partition must not
 // depose the leader (pre-vote). A partitioned leader must step down and be replaced. A leadership transfer to an
 // unreachable member must be aborted. Hints must replace a killed leader early, and must not depose a healthy one.
-import type { Random } from "../../../server/lib/random.ts";
+import type { Random } from "../../../lib/seeded-random.ts";
 import { announceExit, refuseRedials, resetConnections } from "./connection-faults.ts";
 import type { SimMember } from "./sim-member.ts";
 import { leaderOf, pick, running, type World } from "./world.ts";

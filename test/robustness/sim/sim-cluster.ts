@@ -1,7 +1,7 @@
 // A simulated cluster with its network, oracle and trace. A scenario adds clients and faults, and runs it.
 
-import { assert } from "../../../server/lib/assert.ts";
-import type { Random } from "../../../server/lib/random.ts";
+import { assert } from "../../../lib/assert.ts";
+import type { Random } from "../../../lib/seeded-random.ts";
 import type { InitialPeer } from "../../../server/lifecycle/datadir/identity.ts";
 import type { Operation } from "../linearizability/operation.ts";
 import { ClientConnection } from "./client-connection.ts";

@@ -1,12 +1,12 @@
 // A simulated machine with fixed flags. While its data directory has no identity, it runs the production join code. It
 // then runs a `SimMember` under the ID that it received, with the production join handler and autopilot.
 
+import type { Logger } from "../../../lib/log/logger.ts";
+import type { Random } from "../../../lib/seeded-random.ts";
 import { isCorruption } from "../../../server/core/replica/maintenance/corruption-handler.ts";
 import type { NewMemberRequest, NewMemberResponse } from "../../../server/core/replica/membership/join-protocol.ts";
 import { supportedFeatureVersions } from "../../../server/core/state/feature-version.ts";
 import { isSegmentName } from "../../../server/core/wal/segment.ts";
-import type { Logger } from "../../../server/lib/logger.ts";
-import type { Random } from "../../../server/lib/random.ts";
 import { type RejoinFile, type RejoinRecord, readRejoinFile } from "../../../server/lifecycle/bootstrap/rejoin-file.ts";
 import type { Identity } from "../../../server/lifecycle/datadir/identity.ts";
 import { isQuarantined, quarantinePathOf } from "../../../server/lifecycle/datadir/quarantine.ts";

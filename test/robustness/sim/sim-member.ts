@@ -1,6 +1,9 @@
 // A simulated member. Its disk and store persist across incarnations ("lives") of its process. It runs the production
 // `openMemberCore` with a simulated clock, disk and transport.
 
+import type { LogFields, Logger, LogLevel } from "../../../lib/log/logger.ts";
+import { noMetrics } from "../../../lib/metrics.ts";
+import type { Random } from "../../../lib/seeded-random.ts";
 import type { Message } from "../../../server/core/raft/message.ts";
 import type { RoleState } from "../../../server/core/raft/types.ts";
 import { ReplicaError } from "../../../server/core/replica/errors.ts";
@@ -10,9 +13,6 @@ import { StorageError } from "../../../server/core/storage/backend.ts";
 import { createMemoryImage, type MemoryImage } from "../../../server/core/storage/memory-store.ts";
 import { tableNames } from "../../../server/core/storage/tables.ts";
 import { WalError } from "../../../server/core/wal/wal-error.ts";
-import type { LogFields, Logger, LogLevel } from "../../../server/lib/logger.ts";
-import { noMetrics } from "../../../server/lib/metrics/metrics.ts";
-import type { Random } from "../../../server/lib/random.ts";
 import { publish } from "../../../server/lifecycle/bootstrap/publish.ts";
 import { recordDamage } from "../../../server/lifecycle/bootstrap/repair.ts";
 import { type Identity, type InitialPeer, toInitialMember } from "../../../server/lifecycle/datadir/identity.ts";

@@ -1,7 +1,8 @@
 // A simulated process, through which all of a member's callbacks run. It has its own drifting clock and can be paused.
 // After it is killed, none of its pending callbacks run.
-import type { Clock, Timer } from "../../../sdk/clock.ts";
-import type { Random } from "../../../server/lib/random.ts";
+
+import type { Random } from "../../../lib/seeded-random.ts";
+import type { Clock, Timer } from "../../../lib/time/clock.ts";
 import type { Scheduler } from "./scheduler.ts";
 
 export interface SimProcessOptions {

@@ -1,6 +1,7 @@
 // The replica's peer transport over the simulated network: Raft messages and request/response calls. There is one
 // instance per process incarnation.
 
+import type { Random } from "../../../lib/seeded-random.ts";
 import type { Message, SnapshotMessage } from "../../../server/core/raft/message.ts";
 import { ReplicaError } from "../../../server/core/replica/errors.ts";
 import {
@@ -13,7 +14,6 @@ import {
 } from "../../../server/core/replica/transport.ts";
 import type { Member } from "../../../server/core/state/cluster/member-codec.ts";
 import type { OutgoingSnapshot, SnapshotWriter } from "../../../server/core/wal/snapshot-store.ts";
-import type { Random } from "../../../server/lib/random.ts";
 import { ByteReader, ByteWriter } from "../../../server/peers/byte-buffer.ts";
 import { readMessage, writeMessage } from "../../../server/peers/message-codec.ts";
 import type { PeerVerifier } from "../../../server/peers/peer-verifier.ts";

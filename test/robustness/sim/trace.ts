@@ -1,10 +1,10 @@
 // Records probe hits, a digest of the run for determinism checks, and optionally the members' logs.
 
+import type { LogFields, LogLevel } from "../../../lib/log/logger.ts";
 import type { Message, ProposeMessage } from "../../../server/core/raft/message.ts";
 import type { RoleState } from "../../../server/core/raft/types.ts";
 import { proposalIdOf } from "../../../server/core/state/command-codec.ts";
 import type { EventBatch } from "../../../server/core/state/mvcc/events.ts";
-import type { LogFields, LogLevel } from "../../../server/lib/logger.ts";
 import type { MemberCore } from "../../../server/member/core.ts";
 import { eventsOf } from "../../server/core/state/finish.ts";
 import type { Operation } from "../linearizability/operation.ts";

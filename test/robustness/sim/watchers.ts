@@ -1,8 +1,9 @@
 // Simulated watch clients. Each watches a key range for the whole run and records every response. It switches members
 // on failure or at random, and resumes after the last revision that it received.
+
+import type { Random } from "../../../lib/seeded-random.ts";
 import { Event } from "../../../proto/gen/mvccpb/kv.ts";
 import type { WatchMessage, WatchStream } from "../../../server/core/watch/watch-stream.ts";
-import type { Random } from "../../../server/lib/random.ts";
 import type { MemberCore } from "../../../server/member/core.ts";
 import type { Keys, KeyValue } from "../linearizability/operation.ts";
 import type { WatchedChange, WatchRecord, WatchResponse } from "../linearizability/watch-check.ts";

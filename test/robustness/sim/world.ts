@@ -1,5 +1,5 @@
 // The shared state of a simulation: scheduler, members, network, oracle and trace.
-import type { Random } from "../../../server/lib/random.ts";
+import type { Random } from "../../../lib/seeded-random.ts";
 import type { ClientConnection } from "./client-connection.ts";
 import type { FaultProfile } from "./fault-profile.ts";
 import type { Network } from "./network.ts";

@@ -2,10 +2,10 @@
 import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
 import { ClientError, Status } from "nice-grpc";
+import { crc32 } from "../../../lib/bytes/crc32.ts";
+import type { Random } from "../../../lib/seeded-random.ts";
 import { Compare_CompareTarget, type DeepPartial, type RequestOp } from "../../../proto/gen/etcdserverpb/rpc.ts";
 import { Event_EventType, type KeyValue } from "../../../proto/gen/mvccpb/kv.ts";
-import { crc32 } from "../../../server/lib/crc32.ts";
-import type { Random } from "../../../server/lib/random.ts";
 import { sleep } from "../../support/wait.ts";
 import { onlyRequest, type Wire } from "../../support/wire.ts";
 

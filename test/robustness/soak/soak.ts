@@ -7,7 +7,7 @@ import { mkdtempSync, readdirSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { ClientError, Status } from "nice-grpc";
-import { createRandom, type Random } from "../../../server/lib/random.ts";
+import { createRandom, type Random } from "../../../lib/seeded-random.ts";
 import { planMembers } from "../../support/members.ts";
 import { createMember, type ServerUnderTest } from "../../support/server-under-test.ts";
 import { sleep } from "../../support/wait.ts";

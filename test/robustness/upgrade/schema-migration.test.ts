@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { linkSync, mkdirSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
-import { silentLogger } from "../../../server/lib/logger.ts";
+import { silentLogger } from "../../../lib/log/logger.ts";
 import { migrateSchema } from "../../../server/lifecycle/bootstrap/schema-migration.ts";
 import { contentOf } from "../../support/local-member.ts";
 import { tempDir } from "../../support/temp-dir.ts";

@@ -3,8 +3,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { connectService } from "../../../recipes/index.ts";
+import { rpcMethods } from "../../../sdk/for-recipes.ts";
 import { connect } from "../../../sdk/index.ts";
-import { rpcMethods } from "../../../sdk/internal.ts";
 import { startTestServer } from "../../../server/testing/index.ts";
 
 test("raw calls stay inside the namespace, even for a range without an end", async () => {

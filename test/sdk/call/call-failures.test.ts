@@ -5,11 +5,11 @@ import { constants } from "node:http2";
 import { describe, test } from "node:test";
 import { gzipSync } from "node:zlib";
 import type { ClientMiddleware } from "nice-grpc";
+import { type Clock } from "../../../lib/time/clock.ts";
+import { systemClock } from "../../../lib/time/timers.ts";
 import { AuthenticateResponse, PutResponse } from "../../../proto/gen/etcdserverpb/rpc.ts";
-import { type Clock } from "../../../sdk/clock.ts";
 import { grpcStatus } from "../../../sdk/connection/grpc-status.ts";
 import { type Client, type ClientOptions, connect, type QuorateError } from "../../../sdk/index.ts";
-import { systemClock } from "../../../sdk/internal/clock.ts";
 import { lenientLiveness } from "../harness.ts";
 import { type ScriptedCall, ScriptedServer } from "../scripted-server.ts";
 

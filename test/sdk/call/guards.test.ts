@@ -12,8 +12,8 @@ import {
   RangeResponse,
   TxnResponse,
 } from "../../../proto/gen/etcdserverpb/rpc.ts";
+import type { ConnectionDiagnostics } from "../../../sdk/for-recipes.ts";
 import { type Client, connect, StoreMismatchError } from "../../../sdk/index.ts";
-import type { ConnectionDiagnostics } from "../../../sdk/internal.ts";
 import { waitFor } from "../../support/wait.ts";
 import { eachTarget, rejection, type World } from "../harness.ts";
 import { ScriptedServer } from "../scripted-server.ts";

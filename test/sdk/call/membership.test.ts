@@ -2,11 +2,11 @@
 // It polls, because etcd reports no membership change to clients, and a client's own member may be replaced last.
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
+import { silentLogger } from "../../../lib/log/logger.ts";
 import { AuthenticateResponse, MemberListResponse, WatchResponse } from "../../../proto/gen/etcdserverpb/rpc.ts";
 import { LineageResponse } from "../../../proto/gen/quoratepb/lineage.ts";
 import { Mutex } from "../../../recipes/index.ts";
 import { type Client, type ClientOptions, connect } from "../../../sdk/index.ts";
-import { silentLogger } from "../../../server/lib/logger.ts";
 import { publish } from "../../../server/lifecycle/bootstrap/publish.ts";
 import type { SimMember } from "../../robustness/sim/sim-member.ts";
 import { startLocalMember } from "../../support/local-member.ts";

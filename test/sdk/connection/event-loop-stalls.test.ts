@@ -3,10 +3,10 @@
 import assert from "node:assert/strict";
 import { type AddressInfo, connect as connectTcp, createServer, type Socket } from "node:net";
 import { type TestContext, test } from "node:test";
+import { systemRandom } from "../../../lib/random.ts";
+import { systemClock } from "../../../lib/time/timers.ts";
 import { parseAddress } from "../../../sdk/connection/address.ts";
 import { Connection } from "../../../sdk/connection/connection.ts";
-import { systemClock } from "../../../sdk/internal/clock.ts";
-import { systemRandom } from "../../../sdk/internal/random.ts";
 import { stall } from "../../recipes/support.ts";
 import { sleep } from "../../support/wait.ts";
 import { ScriptedServer } from "../scripted-server.ts";

@@ -7,6 +7,7 @@ import { type AddressInfo, connect as connectTcp, createServer as createTcpServe
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
+import { timeoutSignal } from "../../../lib/time/timers.ts";
 import { PutResponse, RangeResponse, WatchRequest, WatchResponse } from "../../../proto/gen/etcdserverpb/rpc.ts";
 import {
   AbortError,
@@ -17,7 +18,6 @@ import {
   QuorateError,
   TimeoutError,
 } from "../../../sdk/index.ts";
-import { timeoutSignal } from "../../../sdk/internal/clock.ts";
 import { Faults } from "../../support/faults.ts";
 import { freePorts } from "../../support/free-ports.ts";
 import { type SimulatedClient, type Simulation, simulate } from "../../support/simulation.ts";

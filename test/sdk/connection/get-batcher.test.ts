@@ -2,10 +2,10 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setImmediate as turn } from "node:timers/promises";
+import type { Deferred } from "../../../lib/async/abort.ts";
 import { RangeRequest, RangeResponse, TxnRequest, TxnResponse } from "../../../proto/gen/etcdserverpb/rpc.ts";
 import { GetBatcher } from "../../../sdk/connection/get-batcher.ts";
 import { CallFailure, grpcStatus, ProxyFailure } from "../../../sdk/connection/grpc-status.ts";
-import type { Deferred } from "../../../sdk/internal/abort.ts";
 import type { UnaryRequest } from "../../../sdk/internal/transport.ts";
 
 const empty = new Uint8Array(0);

@@ -5,6 +5,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { type ClientMiddleware, ClientError as GrpcError, Metadata } from "nice-grpc";
+import { createDeferred } from "../../../lib/async/abort.ts";
 import { PipelineRequest, PipelineResponse, type PipelineResult } from "../../../proto/gen/quoratepb/pipeline.ts";
 import type { Address } from "../../../sdk/connection/address.ts";
 import { Connection } from "../../../sdk/connection/connection.ts";
@@ -12,7 +13,6 @@ import type { ConnectionOptions } from "../../../sdk/connection/connection-optio
 import { CallFailure, grpcStatus } from "../../../sdk/connection/grpc-status.ts";
 import { Pipeline } from "../../../sdk/connection/pipeline.ts";
 import { bytesCodec, connect, op, type QuorateError } from "../../../sdk/index.ts";
-import { createDeferred } from "../../../sdk/internal/abort.ts";
 import type { UnaryRequest } from "../../../sdk/internal/transport.ts";
 import { ManualClock } from "../../server/transport/support/memory-link.ts";
 import { startHttp2Proxy } from "../../support/http2-proxy.ts";

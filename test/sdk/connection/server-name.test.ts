@@ -4,8 +4,8 @@ import { once } from "node:events";
 import { createSecureServer } from "node:http2";
 import type { AddressInfo } from "node:net";
 import { test } from "node:test";
+import { httpGet } from "../../../lib/net/system-http-get.ts";
 import { connect } from "../../../sdk/index.ts";
-import { httpGet } from "../../../server/lib/system/system-http-get.ts";
 import { TestPki } from "../../server/transport/support/certificates.ts";
 
 test("an IP address in tls.serverName is verified, and is not sent in SNI", async (t) => {

@@ -1,10 +1,10 @@
 // A slow link or an event loop stall in front of an HTTP/2 proxy must not be taken for a hung member.
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { createDeferred, type Deferred } from "../../../lib/async/abort.ts";
+import { systemRandom } from "../../../lib/random.ts";
 import { parseAddress } from "../../../sdk/connection/address.ts";
 import { Connection } from "../../../sdk/connection/connection.ts";
-import { createDeferred, type Deferred } from "../../../sdk/internal/abort.ts";
-import { systemRandom } from "../../../sdk/internal/random.ts";
 import type { PendingCall, Transport, UnaryRequest } from "../../../sdk/internal/transport.ts";
 import { VirtualClock } from "../../support/virtual-clock.ts";
 

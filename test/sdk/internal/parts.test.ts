@@ -4,6 +4,8 @@ import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
+import { Heap } from "../../../lib/collections/heap.ts";
+import { backoffMs } from "../../../lib/time/backoff.ts";
 import {
   type CallKind,
   isTransient,
@@ -16,8 +18,6 @@ import { userAgent } from "../../../sdk/connection/connection-options.ts";
 import { CallFailure, grpcStatus, type Progress } from "../../../sdk/connection/grpc-status.ts";
 import { toMs } from "../../../sdk/duration.ts";
 import { InvalidArgumentError } from "../../../sdk/errors.ts";
-import { backoffMs } from "../../../sdk/internal/backoff.ts";
-import { Heap } from "../../../sdk/internal/heap.ts";
 import { jsonCodec } from "../../../sdk/keys/codec.ts";
 import { keyAfter, keyIdentity, prefixEnd, toWireRange } from "../../../sdk/keys/keys.ts";
 import { nextDueMs } from "../../../sdk/lease/keep-alive.ts";

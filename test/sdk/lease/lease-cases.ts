@@ -1,7 +1,7 @@
 // Shared by the lease tests in virtual time and those against real servers.
 import assert from "node:assert/strict";
+import type { LeaseHandle } from "../../../sdk/for-recipes.ts";
 import { type Client, QuorateError } from "../../../sdk/index.ts";
-import type { LeaseHandle } from "../../../sdk/internal.ts";
 import { waitFor } from "../../support/wait.ts";
 import { rejection } from "../harness.ts";
 

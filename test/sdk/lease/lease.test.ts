@@ -3,8 +3,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { LeaseKeepAliveRequest, LeaseKeepAliveResponse } from "../../../proto/gen/etcdserverpb/rpc.ts";
+import { formatLeaseId, LeaseLostError } from "../../../sdk/for-recipes.ts";
 import { QuorateError } from "../../../sdk/index.ts";
-import { formatLeaseId, LeaseLostError } from "../../../sdk/internal.ts";
 import type { Route, ScriptedStream } from "../../robustness/sim/recipes/client-network.ts";
 import { type Simulation, simulate } from "../../support/simulation.ts";
 import { sleep, waitFor } from "../../support/wait.ts";

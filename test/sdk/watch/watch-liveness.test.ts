@@ -2,10 +2,10 @@
 import assert from "node:assert/strict";
 import { mock } from "node:test";
 import { z } from "zod";
+import { createDeferred } from "../../../lib/async/abort.ts";
 import { WatchRequest, WatchResponse } from "../../../proto/gen/etcdserverpb/rpc.ts";
 import { clusterSource, loadConfig } from "../../../recipes/index.ts";
 import type { Client, Collection } from "../../../sdk/index.ts";
-import { createDeferred } from "../../../sdk/internal/abort.ts";
 import { WatchHub } from "../../../server/core/watch/watch-hub.ts";
 import type { Route } from "../../robustness/sim/recipes/client-network.ts";
 import { leaderOf, type World } from "../../robustness/sim/world.ts";

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { createRandom } from "../../../lib/seeded-random.ts";
 import { bumpOf, maxRevisionsPerSecond } from "../../../server/backup/restore-revision.ts";
-import { createRandom } from "../../../server/lib/random.ts";
 
 test("any sequence of restores exceeds all earlier revisions while writes stay below the bound", () => {
   for (let seed = 1; seed <= 50; seed++) {

@@ -2,13 +2,13 @@
 import { createHash } from "node:crypto";
 import { join } from "node:path";
 import type { TestContext } from "node:test";
+import { noMetrics } from "../../../lib/metrics.ts";
+import { systemClock } from "../../../lib/time/system-clock.ts";
 import { BboltWriter } from "../../../server/backup/bbolt/file-writer.ts";
 import { exportedTables, SnapshotExporter } from "../../../server/backup/snapshot-export.ts";
 import { StateMachine } from "../../../server/core/state/state-machine.ts";
 import { BufferedBackend } from "../../../server/core/storage/buffered-backend.ts";
 import { LmdbStore } from "../../../server/core/storage/lmdb-store.ts";
-import { noMetrics } from "../../../server/lib/metrics/metrics.ts";
-import { systemClock } from "../../../server/lib/system/system-clock.ts";
 import { type RestoreOptions, restoreMember } from "../../../server/lifecycle/bootstrap/restore.ts";
 
 const peerUrls = ["http://127.0.0.1:2380"];

@@ -6,6 +6,10 @@ import { type AddressInfo, createServer } from "node:net";
 import { join } from "node:path";
 import { describe, test } from "node:test";
 import { setImmediate as nextTurn } from "node:timers/promises";
+import { readCheckedJson } from "../../../lib/files/checked-json.ts";
+import { systemDisk as disk } from "../../../lib/files/system-disk.ts";
+import { silentLogger } from "../../../lib/log/logger.ts";
+import { systemClock } from "../../../lib/time/system-clock.ts";
 import { Mutex, Topic } from "../../../recipes/index.ts";
 import { StoreGuard } from "../../../sdk/call/store-guard.ts";
 import { connect, StoreMismatchError } from "../../../sdk/index.ts";
@@ -13,10 +17,6 @@ import { backupNameOf } from "../../../server/backup/location.ts";
 import type { InternalCommand } from "../../../server/core/replica/options.ts";
 import { systemUser } from "../../../server/core/state/auth/auth-command.ts";
 import { scrub } from "../../../server/core/state/scrub.ts";
-import { readCheckedJson } from "../../../server/lib/checked-json.ts";
-import { silentLogger } from "../../../server/lib/logger.ts";
-import { systemClock } from "../../../server/lib/system/system-clock.ts";
-import { systemDisk as disk } from "../../../server/lib/system/system-disk.ts";
 import {
   findListening,
   openRestoreFence,

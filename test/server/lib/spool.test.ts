@@ -1,7 +1,7 @@
 // A slow reader gets every chunk in order, and holds the source only for the spool delay.
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { createRandom } from "../../../server/lib/random.ts";
+import { createRandom } from "../../../lib/seeded-random.ts";
 import { Spool, spoolDelayMs } from "../../../server/lib/spool.ts";
 import { MemoryDisk, type MemoryDiskOptions } from "../../../server/testing/memory-disk.ts";
 import { VirtualClock } from "../../support/virtual-clock.ts";

@@ -1,6 +1,6 @@
 // Members that start with the same --name, in every order and at the same time.
 import assert from "node:assert/strict";
-import { silentLogger as logger } from "../../../server/lib/logger.ts";
+import { silentLogger as logger } from "../../../lib/log/logger.ts";
 import { publish } from "../../../server/lifecycle/bootstrap/publish.ts";
 import type { SimMember } from "../../robustness/sim/sim-member.ts";
 import { simulate } from "../../support/simulation.ts";

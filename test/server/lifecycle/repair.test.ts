@@ -3,9 +3,9 @@ import assert from "node:assert/strict";
 import { existsSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
+import { type Logger, silentLogger } from "../../../lib/log/logger.ts";
+import { createRandom } from "../../../lib/seeded-random.ts";
 import { connect } from "../../../sdk/index.ts";
-import { type Logger, silentLogger } from "../../../server/lib/logger.ts";
-import { createRandom } from "../../../server/lib/random.ts";
 import {
   removeSetAside,
   requestSetAside,

@@ -1,9 +1,9 @@
 // The duplicate-key check against a direct statement of etcd's rule, on random nested txns.
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { createRandom, type Random } from "../../../lib/seeded-random.ts";
 import type { Operation, TxnOperation } from "../../../server/core/state/command.ts";
 import { type KeyRange, keyRangeOf, rangeIncludes } from "../../../server/core/state/key-range.ts";
-import { createRandom, type Random } from "../../../server/lib/random.ts";
 import { hasDuplicateKey } from "../../../server/services/grpc/duplicate-keys.ts";
 
 /** The writes of a list, or undefined if they conflict. Quadratic. */

@@ -1,6 +1,6 @@
 // A gRPC client for hand-encoded requests, which counts response bytes instead of keeping them.
 import { type ClientHttp2Session, type ClientHttp2Stream, connect, type OutgoingHttpHeaders } from "node:http2";
-import { WireWriter } from "../../../server/lib/wire/wire-writer.ts";
+import { WireWriter } from "../../../lib/bytes/wire-writer.ts";
 
 export interface RawResponse {
   /** The gRPC status, or -1 if the stream ended without one. */

@@ -1,8 +1,8 @@
 // Raising the cluster feature version, and recording it in a data directory that fails.
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { silentLogger } from "../../../lib/log/logger.ts";
 import { supportedFeatureVersions } from "../../../server/core/state/feature-version.ts";
-import { silentLogger } from "../../../server/lib/logger.ts";
 import { systemEnv } from "../../../server/lifecycle/system-env.ts";
 import { FeatureVersionMonitor } from "../../../server/member/feature-version-monitor.ts";
 import { startMemberOn } from "../../../server/server.ts";

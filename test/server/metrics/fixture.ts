@@ -2,9 +2,9 @@
 import assert from "node:assert/strict";
 import { join } from "node:path";
 import type { TestContext } from "node:test";
+import { silentLogger } from "../../../lib/log/logger.ts";
 import { type Client, connect } from "../../../sdk/index.ts";
 import { StorageError } from "../../../server/core/storage/backend.ts";
-import { silentLogger } from "../../../server/lib/logger.ts";
 import type { Env } from "../../../server/lifecycle/env.ts";
 import { systemEnv } from "../../../server/lifecycle/system-env.ts";
 import { type OpenMember, startMemberOn } from "../../../server/server.ts";

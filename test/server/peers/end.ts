@@ -1,13 +1,13 @@
 // One side of a peer connection, over real sockets.
 import assert from "node:assert/strict";
-import type { Clock } from "../../../sdk/clock.ts";
+import { silentLogger } from "../../../lib/log/logger.ts";
+import { type Metrics, noMetrics } from "../../../lib/metrics.ts";
+import { createRandom } from "../../../lib/seeded-random.ts";
+import type { Clock } from "../../../lib/time/clock.ts";
+import { systemClock } from "../../../lib/time/system-clock.ts";
 import type { Message } from "../../../server/core/raft/message.ts";
 import type { PeerHandler } from "../../../server/core/replica/transport.ts";
 import { supportedFeatureVersions } from "../../../server/core/state/feature-version.ts";
-import { silentLogger } from "../../../server/lib/logger.ts";
-import { type Metrics, noMetrics } from "../../../server/lib/metrics/metrics.ts";
-import { createRandom } from "../../../server/lib/random.ts";
-import { systemClock } from "../../../server/lib/system/system-clock.ts";
 import { KnownDirectories } from "../../../server/peers/known-directories.ts";
 import { PeerListener } from "../../../server/peers/peer-listener.ts";
 import { PeerTransport } from "../../../server/peers/peer-transport.ts";

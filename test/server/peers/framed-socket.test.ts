@@ -4,7 +4,7 @@ import { once } from "node:events";
 import { connect, type Socket } from "node:net";
 import { PassThrough } from "node:stream";
 import { test } from "node:test";
-import { InvariantError } from "../../../server/lib/assert.ts";
+import { InvariantError } from "../../../lib/assert.ts";
 import { ByteWriter } from "../../../server/peers/byte-buffer.ts";
 import { FramedSocket, type FrameKind, frameKinds } from "../../../server/peers/framed-socket.ts";
 import { encodeHello } from "../../../server/peers/hello.ts";

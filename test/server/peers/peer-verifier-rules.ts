@@ -1,8 +1,8 @@
 // Rules of peer verification, without sockets: recorded directories, new members and diverged histories.
 import assert from "node:assert/strict";
-import { silentLogger } from "../../../server/lib/logger.ts";
-import { createRandom } from "../../../server/lib/random.ts";
-import { systemClock } from "../../../server/lib/system/system-clock.ts";
+import { silentLogger } from "../../../lib/log/logger.ts";
+import { createRandom } from "../../../lib/seeded-random.ts";
+import { systemClock } from "../../../lib/time/system-clock.ts";
 import { KnownDirectories } from "../../../server/peers/known-directories.ts";
 import { DataDirMismatchError, PeerVerifier } from "../../../server/peers/peer-verifier.ts";
 import { MemoryDisk } from "../../../server/testing/memory-disk.ts";

@@ -1,7 +1,7 @@
 // The metrics of an idle peer connection, such as that between two followers.
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { type Metrics, noMetrics } from "../../../server/lib/metrics/metrics.ts";
+import { type Metrics, noMetrics } from "../../../lib/metrics.ts";
 import { PrometheusMetrics } from "../../../server/lib/metrics/prometheus-metrics.ts";
 import { waitFor } from "../../support/wait.ts";
 import { openEnd } from "./end.ts";

@@ -2,8 +2,8 @@
 // Arguments: the context file, the rendered file, a rendered file on a full disk, and the offset of the clock.
 import assert from "node:assert/strict";
 import { statSync, utimesSync } from "node:fs";
+import { systemClock } from "../../../lib/time/timers.ts";
 import { clientOptionsFromEnv, connect } from "../../../sdk/index.ts";
-import { systemClock } from "../../../sdk/internal/clock.ts";
 import { updateFile } from "../../../tools/cli/config/rendered-file.ts";
 
 const [context, rendered, full, offsetMs] = process.argv.slice(2) as [string, string, string, string];

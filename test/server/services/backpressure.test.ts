@@ -1,15 +1,15 @@
 // Tests that streams paused by backpressure always resume, so that every request gets a response.
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { silentLogger } from "../../../lib/log/logger.ts";
+import { noMetrics } from "../../../lib/metrics.ts";
+import { createRandom, type Random } from "../../../lib/seeded-random.ts";
 import { WatchRequest } from "../../../proto/gen/etcdserverpb/rpc.ts";
 import type { Replica } from "../../../server/core/replica/replica.ts";
 import { StateMachine } from "../../../server/core/state/state-machine.ts";
 import { BufferedBackend } from "../../../server/core/storage/buffered-backend.ts";
 import { MemoryStore } from "../../../server/core/storage/memory-store.ts";
 import { WatchHub } from "../../../server/core/watch/watch-hub.ts";
-import { silentLogger } from "../../../server/lib/logger.ts";
-import { noMetrics } from "../../../server/lib/metrics/metrics.ts";
-import { createRandom, type Random } from "../../../server/lib/random.ts";
 import { Access } from "../../../server/services/auth/access.ts";
 import { noTokens } from "../../../server/services/auth/auth-components.ts";
 import { Header } from "../../../server/services/grpc/header.ts";

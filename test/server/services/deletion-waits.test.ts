@@ -1,8 +1,8 @@
 // The limits of waiting reads. test/recipes/ownership/waiting-read.test.ts tests them through the SDK.
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { silentLogger } from "../../../lib/log/logger.ts";
 import { WatchHub } from "../../../server/core/watch/watch-hub.ts";
-import { silentLogger } from "../../../server/lib/logger.ts";
 import { DeletionWaits, maxWaitMs, maxWaits } from "../../../server/services/concurrency/deletion-waits.ts";
 import { WaiterCleanup, WaitingCalls } from "../../../server/services/concurrency/waiting-calls.ts";
 import type { CallContext } from "../../../server/transport/call-context.ts";

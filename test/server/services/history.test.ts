@@ -1,10 +1,10 @@
 // Revision metadata on real members: through every API, under RBAC, with wrong clocks, and in the CLI.
 import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
+import { silentLogger } from "../../../lib/log/logger.ts";
 import { HistoryDefinition } from "../../../proto/gen/quoratepb/history.ts";
 import { type Client, connect } from "../../../sdk/index.ts";
 import { systemUser } from "../../../server/core/state/auth/auth-command.ts";
-import { silentLogger } from "../../../server/lib/logger.ts";
 import { systemEnv } from "../../../server/lifecycle/system-env.ts";
 import { type OpenMember, startMemberOn } from "../../../server/server.ts";
 import { resolveConfig } from "../../../tools/cli/serve/resolve-config.ts";

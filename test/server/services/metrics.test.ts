@@ -2,9 +2,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import prometheus from "prom-client";
+import { systemClock } from "../../../lib/time/system-clock.ts";
 import { HealthDefinition } from "../../../proto/gen/health/v1/health.ts";
 import { PrometheusMetrics } from "../../../server/lib/metrics/prometheus-metrics.ts";
-import { systemClock } from "../../../server/lib/system/system-clock.ts";
 import type { BoundService } from "../../../server/services/grpc/bound-service.ts";
 import { type LocalCaller, LocalCalls } from "../../../server/services/local-calls.ts";
 import { createCallMetrics } from "../../../server/transport/grpc/call-metrics.ts";

@@ -1,11 +1,11 @@
 // Prefix quotas and `top` in a cluster of real members and against etcd.
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { silentLogger } from "../../../lib/log/logger.ts";
 import { HistoryDefinition } from "../../../proto/gen/quoratepb/history.ts";
 import { QuotaDefinition } from "../../../proto/gen/quoratepb/quota.ts";
 import { connect } from "../../../sdk/index.ts";
 import { systemUser } from "../../../server/core/state/auth/auth-command.ts";
-import { silentLogger } from "../../../server/lib/logger.ts";
 import { type OpenMember, startMember } from "../../../server/server.ts";
 import { resolveConfig } from "../../../tools/cli/serve/resolve-config.ts";
 import { fill } from "../../support/fill.ts";

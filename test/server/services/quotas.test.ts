@@ -3,11 +3,11 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { groupOf, PrefixGroups } from "../../../lib/collections/prefix-groups.ts";
+import type { Logger } from "../../../lib/log/logger.ts";
+import { nextTurn } from "../../../lib/time/timers.ts";
 import { Mutex, openSession, Queue } from "../../../recipes/index.ts";
 import { type Client, connect, op, QuorateError, RateLimitError } from "../../../sdk/index.ts";
-import { nextTurn } from "../../../sdk/internal/clock.ts";
-import { groupOf, PrefixGroups } from "../../../server/lib/collections/prefix-groups.ts";
-import type { Logger } from "../../../server/lib/logger.ts";
 import { startMemberOn } from "../../../server/server.ts";
 import { ClientTable } from "../../../server/services/quota/client-table.ts";
 import { memberConfigOf } from "../../../server/testing/member-config.ts";

@@ -1,11 +1,11 @@
 // Tests the scheduling of large range reads.
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { systemClock } from "../../../lib/time/system-clock.ts";
 import { ReplicaError } from "../../../server/core/replica/errors.ts";
 import { keyRangeOf } from "../../../server/core/state/key-range.ts";
 import { RangeRead } from "../../../server/core/state/range-read.ts";
 import { isAbortError } from "../../../server/lib/abort.ts";
-import { systemClock } from "../../../server/lib/system/system-clock.ts";
 import { RangeReads } from "../../../server/services/grpc/range-reads.ts";
 import { StoreBench } from "../core/state/store-bench.ts";
 

@@ -1,6 +1,7 @@
 // A Range-only server with in-memory clients that consume responses at a rate that the test controls.
+
+import { systemClock } from "../../../lib/time/system-clock.ts";
 import { RangeRequest } from "../../../proto/gen/etcdserverpb/rpc.ts";
-import { systemClock } from "../../../server/lib/system/system-clock.ts";
 import { kvWireDefinition } from "../../../server/services/grpc/definitions.ts";
 import { Header } from "../../../server/services/grpc/header.ts";
 import { RangeReads } from "../../../server/services/grpc/range-reads.ts";

@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import { setMaxListeners } from "node:events";
 import { connect as connectHttp2 } from "node:http2";
 import { test } from "node:test";
+import { systemClock } from "../../../lib/time/system-clock.ts";
 import {
   LeaseGrantRequest,
   LeaseRevokeRequest,
@@ -12,7 +13,6 @@ import {
 import { CampaignRequest } from "../../../proto/gen/v3electionpb/v3election.ts";
 import { connect, op } from "../../../sdk/index.ts";
 import { WatchHub } from "../../../server/core/watch/watch-hub.ts";
-import { systemClock } from "../../../server/lib/system/system-clock.ts";
 import { WaiterCleanup } from "../../../server/services/concurrency/waiting-calls.ts";
 import { WatchSender } from "../../../server/services/grpc/watch-sender.ts";
 import { LocalStore } from "../../../server/services/local-store.ts";

@@ -1,7 +1,7 @@
 // Runs an in-process member under attack. Error logs, unhandled rejections and exits count as failures, and the member
 // must still serve afterwards.
 import assert from "node:assert/strict";
-import type { Logger } from "../../../server/lib/logger.ts";
+import type { Logger } from "../../../lib/log/logger.ts";
 import { startLocalMember } from "../../support/local-member.ts";
 
 export interface WatchedMember {

@@ -1,7 +1,7 @@
 // Tests the crash semantics of MemoryDisk.
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { createRandom } from "../../../server/lib/random.ts";
+import { createRandom } from "../../../lib/seeded-random.ts";
 import { type DiskOperation, MemoryDisk } from "../../../server/testing/memory-disk.ts";
 
 const bytes = (text: string): Buffer => Buffer.from(text);

@@ -1,9 +1,9 @@
 // A busy member does its work in short event loop iterations, and one user's backlog does not delay the others.
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { silentLogger } from "../../../lib/log/logger.ts";
+import { noMetrics } from "../../../lib/metrics.ts";
 import type { WatchHub } from "../../../server/core/watch/watch-hub.ts";
-import { silentLogger } from "../../../server/lib/logger.ts";
-import { noMetrics } from "../../../server/lib/metrics/metrics.ts";
 import { MemberMemory } from "../../../server/member/memory.ts";
 import { WatchDriver } from "../../../server/member/watch-driver.ts";
 import { UserShares, type UserSharesOptions } from "../../../server/services/quota/user-shares.ts";

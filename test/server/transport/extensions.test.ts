@@ -4,7 +4,7 @@ import { spawnSync } from "node:child_process";
 import { test } from "node:test";
 import { gzipSync } from "node:zlib";
 import { createChannel, createClient, ServerError, Status } from "nice-grpc";
-import type { Metrics } from "../../../server/lib/metrics/metrics.ts";
+import type { Metrics } from "../../../lib/metrics.ts";
 import {
   type CallContext,
   isTransportContext,

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
 import { test } from "node:test";
 import { gzipSync } from "node:zlib";
-import { createRandom } from "../../../server/lib/random.ts";
+import { createRandom } from "../../../lib/seeded-random.ts";
 import type { GrpcServer } from "../../../server/transport/grpc-server.ts";
 import { errorCode, frameFlag, frameType, settingId } from "../../../server/transport/http2-constants.ts";
 import { streamOverheadBytes } from "../../../server/transport/limits.ts";

@@ -1,7 +1,7 @@
 // Tests that frame parsing is independent of chunk boundaries, and that payloads are never overwritten.
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { createRandom } from "../../../server/lib/random.ts";
+import { createRandom } from "../../../lib/seeded-random.ts";
 import { FrameReader } from "../../../server/transport/http2/frame-reader.ts";
 import { errorCode } from "../../../server/transport/http2-constants.ts";
 import { ConnectionError } from "../../../server/transport/http2-error.ts";

@@ -1,8 +1,8 @@
 // Tests that the output buffer preserves order and never overwrites bytes that a socket still references.
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { MemoryBudget } from "../../../server/lib/memory-budget.ts";
-import { createRandom } from "../../../server/lib/random.ts";
+import { MemoryBudget } from "../../../lib/memory-budget.ts";
+import { createRandom } from "../../../lib/seeded-random.ts";
 import { OutputBuffer, SlabPool } from "../../../server/transport/output-buffer.ts";
 
 test("bytes are written in order and are not modified after being passed to the socket", (t) => {

@@ -6,7 +6,7 @@ import { mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from "node
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
-import { createRandom } from "../../../server/lib/random.ts";
+import { createRandom } from "../../../lib/seeded-random.ts";
 import { certificateNames, normalizeSerial, pemBlocks } from "../../../server/transport/tls/certificate.ts";
 import { Revocations } from "../../../server/transport/tls/revocations.ts";
 import { createSelfSigned, loadOrCreateSelfSigned } from "../../../server/transport/tls/self-signed.ts";

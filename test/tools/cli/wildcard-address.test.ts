@@ -1,7 +1,7 @@
 // Every flag and field that needs an address to connect to rejects the same spellings of a wildcard.
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { isWildcard } from "../../../sdk/internal/own-address.ts";
+import { isWildcard } from "../../../lib/net/own-address.ts";
 import { resolveConfig } from "../../../tools/cli/serve/resolve-config.ts";
 import { runInProcess } from "./run-program.ts";
 

@@ -1,8 +1,8 @@
 // The event stream of a prefix stays current under heavy writes and with a slow reader.
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { systemClock } from "../../../lib/time/system-clock.ts";
 import { connect } from "../../../sdk/index.ts";
-import { systemClock } from "../../../server/lib/system/system-clock.ts";
 import { watchChanges } from "../../../tools/console/keys/changes.ts";
 import { targets } from "../../support/server-under-test.ts";
 import { waitFor } from "../../support/wait.ts";

@@ -1,10 +1,10 @@
 // Starts an in-process console for a test.
 
 import { join } from "node:path";
+import type { KeyPair } from "../../../lib/net/system-https.ts";
+import { systemClock } from "../../../lib/time/system-clock.ts";
+import type { TlsSource } from "../../../sdk/for-recipes.ts";
 import { connect } from "../../../sdk/index.ts";
-import type { TlsSource } from "../../../sdk/internal.ts";
-import { systemClock } from "../../../server/lib/system/system-clock.ts";
-import type { KeyPair } from "../../../server/lib/system/system-https.ts";
 import { ConsoleServer } from "../../../tools/console/console-server.ts";
 import { repositoryRoot } from "../../support/paths.ts";
 

@@ -2,10 +2,10 @@
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { test } from "node:test";
+import { classifyKey } from "../../../recipes/for-tools.ts";
 import { Election, Mutex, Queue, ReadWriteLock, Semaphore, startShards } from "../../../recipes/index.ts";
 import { findLocksBelow } from "../../../recipes/inspect/lock-scan.ts";
 import { parseQueueKey } from "../../../recipes/inspect/name-scan.ts";
-import { classifyKey } from "../../../recipes/internal.ts";
 import { type Client, connect } from "../../../sdk/index.ts";
 import { startTestServer } from "../../../server/testing/index.ts";
 import { scanName } from "../../../tools/console/live/lock-scan.ts";

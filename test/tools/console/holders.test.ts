@@ -16,8 +16,8 @@ import {
   startShards,
   startSingleton,
 } from "../../../recipes/index.ts";
+import { formatLeaseId } from "../../../sdk/for-recipes.ts";
 import { type Client, connect } from "../../../sdk/index.ts";
-import { formatLeaseId } from "../../../sdk/internal.ts";
 import type { Coordination, LockDetail } from "../../../tools/console/shared/coordination.ts";
 import type { LeaseView } from "../../../tools/console/shared/leases.ts";
 import { explain, translate } from "../../../tools/diagnostics/index.ts";

@@ -1,9 +1,9 @@
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
+import { systemClock } from "../../../lib/time/system-clock.ts";
 import { Election, Mutex, openSession, Registry } from "../../../recipes/index.ts";
+import { formatLeaseId } from "../../../sdk/for-recipes.ts";
 import { type Client, connect } from "../../../sdk/index.ts";
-import { formatLeaseId } from "../../../sdk/internal.ts";
-import { systemClock } from "../../../server/lib/system/system-clock.ts";
 import { startTestServer, type TestServer } from "../../../server/testing/index.ts";
 import type { ConsoleServer } from "../../../tools/console/console-server.ts";
 import { LeaseReader } from "../../../tools/console/leases/lease-reader.ts";

@@ -1,10 +1,10 @@
 // The health monitor behind the overview page.
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { Clock } from "../../../sdk/clock.ts";
+import { silentLogger } from "../../../lib/log/logger.ts";
+import type { Clock } from "../../../lib/time/clock.ts";
+import { systemClock } from "../../../lib/time/system-clock.ts";
 import { type Client, connect } from "../../../sdk/index.ts";
-import { silentLogger } from "../../../server/lib/logger.ts";
-import { systemClock } from "../../../server/lib/system/system-clock.ts";
 import { startTestServer, type TestServer } from "../../../server/testing/index.ts";
 import {
   type HealthIntervals,

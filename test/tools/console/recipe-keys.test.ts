@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { test } from "node:test";
+import { classifyKey } from "../../../recipes/for-tools.ts";
 import {
   Counter,
   DoubleBarrier,
@@ -14,7 +15,6 @@ import {
   Topic,
 } from "../../../recipes/index.ts";
 import { identify } from "../../../recipes/inspect/identify.ts";
-import { classifyKey } from "../../../recipes/internal.ts";
 import type { Client } from "../../../sdk/index.ts";
 import { useOf } from "../../../tools/console/leases/key-use.ts";
 import { simulate } from "../../support/simulation.ts";

@@ -1,10 +1,10 @@
 // Login sessions: logout ends open streams, and one user cannot lock out others.
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { systemClock } from "../../../lib/time/system-clock.ts";
 import { StatusResponse } from "../../../proto/gen/etcdserverpb/rpc.ts";
 import { grpcStatus } from "../../../sdk/connection/grpc-status.ts";
 import { type Client, type ClientOptions, connect } from "../../../sdk/index.ts";
-import { systemClock } from "../../../server/lib/system/system-clock.ts";
 import { startTestServer, type TestServer } from "../../../server/testing/index.ts";
 import { Authenticator } from "../../../tools/console/auth.ts";
 import { ApiError } from "../../../tools/console/http/api-error.ts";

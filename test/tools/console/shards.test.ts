@@ -1,7 +1,7 @@
 // The list of the shards of one name.
 import assert from "node:assert/strict";
+import { shardKey } from "../../../recipes/for-tools.ts";
 import { watchShards } from "../../../recipes/index.ts";
-import { shardKey } from "../../../recipes/internal.ts";
 import { type Client, connect, op } from "../../../sdk/index.ts";
 import type { ShardList } from "../../../tools/console/shared/coordination.ts";
 import { explain } from "../../../tools/diagnostics/index.ts";

@@ -2,8 +2,8 @@
 import assert from "node:assert/strict";
 import { once as nextEvent } from "node:events";
 import { test } from "node:test";
+import { findRecordedJobs } from "../../../recipes/for-tools.ts";
 import { JobHandle, Mutex, type ScheduleContext, startSchedule } from "../../../recipes/index.ts";
-import { findRecordedJobs } from "../../../recipes/internal.ts";
 import { ignoreCodes } from "../../../tools/diagnostics/client-errors.ts";
 import { checkJob } from "../../../tools/diagnostics/doctor/jobs.ts";
 import { runDoctor } from "../../../tools/diagnostics/index.ts";

@@ -1,8 +1,8 @@
 // The Consul API processes only the instances that changed. A server that has just started is the model.
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { createRandom } from "../../../server/lib/random.ts";
-import { systemClock } from "../../../server/lib/system/system-clock.ts";
+import { createRandom } from "../../../lib/seeded-random.ts";
+import { systemClock } from "../../../lib/time/system-clock.ts";
 import { ConsulCatalog, type Subject } from "../../../tools/discovery/http/consul/catalog.ts";
 import { Readings, sampleInstance } from "../../../tools/discovery/http/consul/readings.ts";
 import { RegistrationIndex } from "../../../tools/discovery/http/consul/registration-index.ts";

@@ -1,9 +1,10 @@
 // An in-process discovery server, and helpers that write registrations.
+
+import { silentLogger } from "../../../lib/log/logger.ts";
+import { systemClock } from "../../../lib/time/system-clock.ts";
 import { type Client, connect } from "../../../sdk/index.ts";
-import { silentLogger } from "../../../server/lib/logger.ts";
 import { discoveryDescriptions } from "../../../server/lib/metrics/metric-descriptions.ts";
 import { PrometheusMetrics } from "../../../server/lib/metrics/prometheus-metrics.ts";
-import { systemClock } from "../../../server/lib/system/system-clock.ts";
 import { DiscoveryHttp, type DiscoveryHttpOptions } from "../../../tools/discovery/http/discovery-http.ts";
 import { RegistryView, type RegistryViewOptions } from "../../../tools/discovery/registry-view.ts";
 import { lenientLiveness } from "../../sdk/harness.ts";

@@ -1,9 +1,9 @@
 // Self-preservation needs evidence of an outage, and yields to everything that the registry learns afterwards.
 import assert from "node:assert/strict";
 import { Resolver } from "node:dns/promises";
+import type { Logger } from "../../../lib/log/logger.ts";
 import { Registry } from "../../../recipes/index.ts";
 import { connect } from "../../../sdk/index.ts";
-import type { Logger } from "../../../server/lib/logger.ts";
 import { pollIntervalMs } from "../../../tools/discovery/other-servers.ts";
 import { lenientLiveness } from "../../sdk/harness.ts";
 import { type Store, testEachStore } from "../../support/each-store.ts";

@@ -4,7 +4,7 @@ import { once } from "node:events";
 import { connect } from "node:http2";
 import { test } from "node:test";
 import { Server } from "@grpc/grpc-js";
-import { silentLogger } from "../../../server/lib/logger.ts";
+import { silentLogger } from "../../../lib/log/logger.ts";
 import { XdsListener } from "../../../tools/discovery/xds/xds-listener.ts";
 import { TestPki } from "../../server/transport/support/certificates.ts";
 import { VirtualClock } from "../../support/virtual-clock.ts";

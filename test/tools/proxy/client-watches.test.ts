@@ -1,8 +1,8 @@
 // One client's watch stream on the proxy, with a fake upstream.
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { MemoryBudget } from "../../../lib/memory-budget.ts";
 import { WatchRequest, WatchResponse } from "../../../proto/gen/etcdserverpb/rpc.ts";
-import { MemoryBudget } from "../../../server/lib/memory-budget.ts";
 import { ClientWatches } from "../../../tools/proxy/watch/client-watches.ts";
 import type { Receiver } from "../../../tools/proxy/watch/watch-broadcast.ts";
 import { VirtualClock } from "../../support/virtual-clock.ts";

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { LeaseKeepAliveRequest, LeaseKeepAliveResponse } from "../../../proto/gen/etcdserverpb/rpc.ts";
-import { CallFailure, type StreamHandlers } from "../../../sdk/internal.ts";
+import { CallFailure, type StreamHandlers } from "../../../sdk/for-recipes.ts";
 import type { CallContext } from "../../../server/transport/call-context.ts";
 import { ClientMemory } from "../../../tools/proxy/grpc/client-memory.ts";
 import type { Upstream } from "../../../tools/proxy/grpc/upstream.ts";

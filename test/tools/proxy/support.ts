@@ -1,8 +1,8 @@
 // Starts an in-process proxy in front of an endpoint.
 import type { TestContext } from "node:test";
+import { silentLogger } from "../../../lib/log/logger.ts";
+import { systemClock } from "../../../lib/time/system-clock.ts";
 import { connect } from "../../../sdk/index.ts";
-import { silentLogger } from "../../../server/lib/logger.ts";
-import { systemClock } from "../../../server/lib/system/system-clock.ts";
 import { GrpcProxy, type GrpcProxyOptions } from "../../../tools/proxy/grpc-proxy.ts";
 
 export async function startProxy(

@@ -1,9 +1,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { type ServerError, Status } from "nice-grpc-common";
+import { silentLogger } from "../../../lib/log/logger.ts";
 import { WatchResponse } from "../../../proto/gen/etcdserverpb/rpc.ts";
-import { CallFailure, type StreamHandlers } from "../../../sdk/internal.ts";
-import { silentLogger } from "../../../server/lib/logger.ts";
+import { CallFailure, type StreamHandlers } from "../../../sdk/for-recipes.ts";
 import { toServerError } from "../../../tools/proxy/grpc/upstream.ts";
 import { UpstreamStream, type UpstreamStreamOptions } from "../../../tools/proxy/watch/upstream-stream.ts";
 import { VirtualClock } from "../../support/virtual-clock.ts";

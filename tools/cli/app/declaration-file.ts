@@ -1,7 +1,7 @@
 // The file that `app apply` reads and `app export` writes. Every unknown field is an error, because a misspelled one would
 // otherwise take a permission away. As in Compose files, a field that starts with `x-` is free for anchors and notes.
 import { isDeepStrictEqual } from "node:util";
-import { formatYaml, parseYaml } from "../../../recipes/internal.ts";
+import { formatYaml, parseYaml } from "../../../recipes/for-tools.ts";
 import { type CommandError, invalidInput } from "../client/command-error.ts";
 import { nearestName } from "../nearest-name.ts";
 import {

@@ -1,7 +1,8 @@
 // Roles that an application's user was granted by hand. They add to what it declares, so every report names them. No
 // command revokes them.
+
+import { shellQuote, shellQuotePositional } from "../../../lib/text/shell-quote.ts";
 import type { Client } from "../../../sdk/index.ts";
-import { shellQuote, shellQuotePositional } from "../../../sdk/internal/shell-quote.ts";
 import { ignoreCodes } from "../../diagnostics/client-errors.ts";
 import type { CommandContext } from "../client/context.ts";
 import { rolePrefix } from "./permissions.ts";

@@ -3,7 +3,7 @@
 import { existsSync } from "node:fs";
 import { rename, rm } from "node:fs/promises";
 import { dirname, resolve } from "node:path";
-import { systemDisk } from "../../../server/lib/system/system-disk.ts";
+import { systemDisk } from "../../../lib/files/system-disk.ts";
 import { writePrivateFile } from "../../../server/pki/pki-dir.ts";
 import { CommandError, exitStatus } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";

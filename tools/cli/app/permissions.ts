@@ -1,12 +1,13 @@
 // The permissions that a declaration stands for, and how they differ from those that applications have.
-import { shardsPrefix } from "../../../recipes/internal.ts";
+
+import { byteStringFrom } from "../../../lib/bytes/byte-string.ts";
+import { shardsPrefix } from "../../../recipes/for-tools.ts";
+import { prefixEnd } from "../../../sdk/for-recipes.ts";
 import type { Client, RolePermission } from "../../../sdk/index.ts";
 import { parseServicePrefix } from "../../../sdk/internal/service-prefix.ts";
-import { prefixEnd } from "../../../sdk/internal.ts";
 import { keyText, toWireRange } from "../../../sdk/keys/keys.ts";
 import { GrantedRanges } from "../../../server/core/state/auth/granted-ranges.ts";
 import { type KeyRange, keyRangeOf, startOf } from "../../../server/core/state/key-range.ts";
-import { byteStringFrom } from "../../../server/lib/byte-string.ts";
 import { ignoreCodes } from "../../diagnostics/client-errors.ts";
 import { badArguments, CommandError } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";

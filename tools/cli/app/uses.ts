@@ -1,6 +1,6 @@
 // What an application can declare, as a field of a file or as a flag, and the keys that each kind needs. The source is
 // docs/guide/permissions.md.
-import { shardsPrefix } from "../../../recipes/internal.ts";
+import { shardsPrefix } from "../../../recipes/for-tools.ts";
 import type { RolePermission } from "../../../sdk/index.ts";
 
 export type Access = RolePermission["type"];

@@ -1,5 +1,5 @@
 // Waits for a lock for a limited time, and tells a lock that is held from a cluster that does not respond.
-import type { HeldLock, Mutex } from "../../../recipes/internal.ts";
+import type { HeldLock, Mutex } from "../../../recipes/for-tools.ts";
 import type { CallOptions } from "../../../sdk/index.ts";
 import { ignoreCodes } from "../../diagnostics/client-errors.ts";
 

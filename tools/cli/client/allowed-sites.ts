@@ -1,6 +1,6 @@
 // The flags with which the commands that serve HTTP make exceptions from lib/foreign-requests.ts.
 import { hostname } from "node:os";
-import { type AllowedSites, type ParsedSite, parseHost, parseOrigin } from "../../../server/lib/foreign-requests.ts";
+import { type AllowedSites, type ParsedSite, parseHost, parseOrigin } from "../../../lib/net/foreign-requests.ts";
 import { flag } from "../flag.ts";
 import { badArguments } from "./command-error.ts";
 import type { FlagValues } from "./flag-values.ts";

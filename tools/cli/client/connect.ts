@@ -3,9 +3,9 @@
 import { statSync } from "node:fs";
 import { listEndpoints, parseAddress } from "../../../sdk/connection/address.ts";
 import { readContext, withContextPath } from "../../../sdk/context.ts";
+import type { Credentials } from "../../../sdk/for-recipes.ts";
 import type { Client, ClientOptions, Logger, TlsOptions } from "../../../sdk/index.ts";
 import { checkNamespace } from "../../../sdk/internal/namespace.ts";
-import type { Credentials } from "../../../sdk/internal.ts";
 import { type Side, withTlsFlags } from "../credentials/tls-advice.ts";
 import { badArguments } from "./command-error.ts";
 import type { FlagValues } from "./flag-values.ts";

@@ -1,8 +1,8 @@
 // The state of a running command: arguments, flags, output, and clients that are created on demand.
 
+import { escapeControlsInLines } from "../../../lib/text/escape-controls.ts";
+import type { RpcMethod } from "../../../sdk/for-recipes.ts";
 import type { CallOptions, Client, ClientOptions } from "../../../sdk/index.ts";
-import { escapeControlsInLines } from "../../../sdk/internal/escape-controls.ts";
-import type { RpcMethod } from "../../../sdk/internal.ts";
 import type { Done, Printable, PrintableKind } from "../printers/printable.ts";
 import type { Printer } from "../printers/printer.ts";
 import type { CommandTable } from "./command-description.ts";

@@ -1,6 +1,6 @@
 // Output of `doctor` and `explain`: text on a terminal, JSON otherwise. Suggested commands can be run unchanged.
 
-import { shellQuote } from "../../../sdk/internal/shell-quote.ts";
+import { shellQuote } from "../../../lib/text/shell-quote.ts";
 import type { Finding, Level } from "../../diagnostics/index.ts";
 import { withNpxPrefix } from "../npx-prefix.ts";
 import type { Printable } from "../printers/printable.ts";

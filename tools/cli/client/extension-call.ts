@@ -1,7 +1,7 @@
 // Calls the RPCs that Quorate adds to etcd's API.
 
+import type { RpcMethod } from "../../../sdk/for-recipes.ts";
 import { QuorateError } from "../../../sdk/index.ts";
-import type { RpcMethod } from "../../../sdk/internal.ts";
 import type { Done } from "../printers/printable.ts";
 import { CommandError } from "./command-error.ts";
 import type { CommandContext } from "./context.ts";

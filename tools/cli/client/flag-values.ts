@@ -1,13 +1,13 @@
 // Typed access to the flags of a client command. Precedence: command line, environment variable, default.
 
-import type { Context } from "../../../sdk/context.ts";
 import {
   describeStrayLineEnd,
   parseDurationMs,
   parseSizeBytes,
   splitList,
   variableText,
-} from "../../../sdk/internal/value-syntax.ts";
+} from "../../../lib/text/value-syntax.ts";
+import type { Context } from "../../../sdk/context.ts";
 import type { Flag, FlagType } from "../flag.ts";
 import { parseBoolean } from "../serve/flag-value.ts";
 import { CommandError, exitStatus } from "./command-error.ts";

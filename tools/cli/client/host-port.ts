@@ -1,6 +1,6 @@
 // Parses `host:port` flag values.
 
-import { redactUrl } from "../../../sdk/internal/redact-url.ts";
+import { redactUrl } from "../../../lib/text/redact-url.ts";
 import { readHostPort } from "../serve/flag-value.ts";
 import { badArguments } from "./command-error.ts";
 

@@ -1,5 +1,5 @@
 // Converts command arguments to a key range: a single key, an interval, a prefix, or all keys from a start key.
-import { prefixEnd } from "../../../sdk/internal.ts";
+import { prefixEnd } from "../../../sdk/for-recipes.ts";
 import { badArguments } from "./command-error.ts";
 import type { FlagValues } from "./flag-values.ts";
 import { toBytes } from "./raw-text.ts";

@@ -2,7 +2,7 @@
 // from a complete one. Bytes that are not UTF-8 are kept, as in arguments (`raw-text.ts`).
 
 import { getBOMEncoding } from "@exodus/bytes/encoding-lite.js";
-import { fromBytes } from "../../../server/lib/lossless-utf8.ts";
+import { fromBytes } from "../../../lib/text/lossless-utf8.ts";
 import { CommandError, exitStatus } from "./command-error.ts";
 import { inputTooLarge, maxInputBytes } from "./read-input.ts";
 

@@ -1,7 +1,7 @@
 // Checks an output path before a command changes anything.
 import { mkdtempSync, rmdirSync, statSync } from "node:fs";
 import { dirname, join, resolve } from "node:path";
-import { readFileIfExists } from "../../../sdk/internal/atomic-file.ts";
+import { readFileIfExists } from "../../../lib/files/atomic-file.ts";
 import { CommandError, exitStatus } from "./command-error.ts";
 
 /** @throws CommandError unless a file can be created or replaced at `path`, with any missing parent directories. */

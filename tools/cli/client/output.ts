@@ -2,7 +2,7 @@
 // control characters escaped. EPIPE is ignored, so that `quorate get | head` exits quietly.
 
 import type { Writable } from "node:stream";
-import { escapeControlsInLines } from "../../../sdk/internal/escape-controls.ts";
+import { escapeControlsInLines } from "../../../lib/text/escape-controls.ts";
 import { CommandError, exitStatus } from "./command-error.ts";
 
 export class Output {

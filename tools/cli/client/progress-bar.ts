@@ -1,7 +1,7 @@
 // The progress bar of long-running commands, benchmarks and stress tests. It writes to stderr, so stdout stays clean.
 
 import type { Writable } from "node:stream";
-import { escapeControlsInLines } from "../../../sdk/internal/escape-controls.ts";
+import { escapeControlsInLines } from "../../../lib/text/escape-controls.ts";
 
 const barWidth = 30;
 const redrawIntervalMs = 100;

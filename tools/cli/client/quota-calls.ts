@@ -1,7 +1,8 @@
 // The methods of the Quota service, which `quota`, `rate-limit` and `top` call.
+
+import { fromBytes } from "../../../lib/text/lossless-utf8.ts";
 import { QuotaDefinition } from "../../../proto/gen/quoratepb/quota.ts";
 import { method } from "../../../sdk/call/methods.ts";
-import { fromBytes } from "../../../server/lib/lossless-utf8.ts";
 
 const { methods } = QuotaDefinition;
 export const quotaMethods = {

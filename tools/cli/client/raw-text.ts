@@ -3,7 +3,7 @@
 // cannot occur in a well-formed string, and is converted back when the request is built.
 
 import { readFileSync } from "node:fs";
-import { fromBytes } from "../../../server/lib/lossless-utf8.ts";
+import { fromBytes } from "../../../lib/text/lossless-utf8.ts";
 
 const replacement = "\uFFFD";
 const escapedBytes = /[\uDC80-\uDCFF]/;

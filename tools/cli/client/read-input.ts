@@ -1,8 +1,8 @@
 // Reads the files and the standard input of a command, up to a limit. A pipe or a device has no size to check beforehand.
 
 import { closeSync, openSync, readSync } from "node:fs";
-import { decodePem, type PemKind } from "../../../sdk/internal/pem.ts";
-import { decodeFile } from "../../../sdk/internal/text.ts";
+import { decodePem, type PemKind } from "../../../lib/net/pem.ts";
+import { decodeFile } from "../../../lib/text/decode.ts";
 import { badArguments, CommandError, exitStatus } from "./command-error.ts";
 
 /** The largest request that a member can be set to accept. */

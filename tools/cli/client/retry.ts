@@ -1,8 +1,8 @@
 // Retries the calls of a long-running command with backoff while a cluster is unavailable, and logs each outage once.
 
+import { type Backoff, backoffMs } from "../../../lib/time/backoff.ts";
+import { sleep, systemClock } from "../../../lib/time/timers.ts";
 import { QuorateError } from "../../../sdk/index.ts";
-import { type Backoff, backoffMs } from "../../../sdk/internal/backoff.ts";
-import { sleep, systemClock } from "../../../sdk/internal/clock.ts";
 
 export interface RetryOptions {
   /** The cluster's name in log messages, such as `source`. */

@@ -1,8 +1,8 @@
 // Runs one client command: parses the command line, runs the command, and maps errors to a message and an exit status.
 
+import { escapeControlsInLines } from "../../../lib/text/escape-controls.ts";
 import { grpcStatus } from "../../../sdk/connection/grpc-status.ts";
 import { AuthError, QuorateError } from "../../../sdk/errors.ts";
-import { escapeControlsInLines } from "../../../sdk/internal/escape-controls.ts";
 import { localCredentials, needsSudo, pkiDirOf } from "../credentials/local-credentials.ts";
 import { withTlsFlags } from "../credentials/tls-advice.ts";
 import { withNpxPrefix } from "../npx-prefix.ts";

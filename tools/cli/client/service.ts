@@ -1,8 +1,8 @@
 // Logging and graceful shutdown for long-running server commands: console, registry serve, gateway and grpc-proxy.
 
-import { type Logger, MutableLogLevel } from "../../../server/lib/logger.ts";
-import { systemClock } from "../../../server/lib/system/system-clock.ts";
-import { createSystemLogger } from "../../../server/lib/system/system-logger.ts";
+import { type Logger, MutableLogLevel } from "../../../lib/log/logger.ts";
+import { createSystemLogger } from "../../../lib/log/system-logger.ts";
+import { systemClock } from "../../../lib/time/system-clock.ts";
 import { notifyReady } from "../serve/notify.ts";
 import { exitBySignal, onStopSignal, reopenLogsOnSignal, switchLevelOnSignal } from "../serve/signals.ts";
 import { CommandError } from "./command-error.ts";

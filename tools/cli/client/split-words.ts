@@ -1,7 +1,7 @@
 // Splits an input line of `txn` or `watch -i` at whitespace. Double quotes support Go's escape sequences; single quotes
 // support none. As in etcdctl, only a quote at the start of a word is special, so `{"port":80}` stays as it is.
 
-import { fromBytes } from "../../../server/lib/lossless-utf8.ts";
+import { fromBytes } from "../../../lib/text/lossless-utf8.ts";
 import { invalidInput } from "./command-error.ts";
 
 /**

@@ -1,7 +1,7 @@
 // Parses the input of `txn`: comparisons such as `mod("key") > "0"`, and get, put and del requests in command-line
 // syntax.
 
-import type { wire } from "../../../sdk/internal.ts";
+import type { wire } from "../../../sdk/for-recipes.ts";
 import { delFlags, readDelete } from "../commands/del.ts";
 import { getFlags, readGet } from "../commands/get.ts";
 import { putFlags, readPut } from "../commands/put.ts";

@@ -2,10 +2,10 @@
 // it uses.
 
 import { resolve } from "node:path";
-import { maxYamlBytes } from "../../../recipes/internal.ts";
+import { shellQuote } from "../../../lib/text/shell-quote.ts";
+import { maxYamlBytes } from "../../../recipes/for-tools.ts";
+import { rpcMethods } from "../../../sdk/for-recipes.ts";
 import type { Client, RolePermission } from "../../../sdk/index.ts";
-import { shellQuote } from "../../../sdk/internal/shell-quote.ts";
-import { rpcMethods } from "../../../sdk/internal.ts";
 import { ignoreCodes } from "../../diagnostics/client-errors.ts";
 import { carryOut, confirmChanges, deleteApplication, repeatable, resumable } from "../app/carry-out.ts";
 import {

@@ -1,7 +1,7 @@
 // `auth enable|disable|status`.
 
+import { rpcMethods } from "../../../sdk/for-recipes.ts";
 import { QuorateError } from "../../../sdk/index.ts";
-import { rpcMethods } from "../../../sdk/internal.ts";
 import type { Command } from "../client/command.ts";
 import { badArguments } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";

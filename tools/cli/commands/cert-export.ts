@@ -1,10 +1,10 @@
 // `cert export`: the PEM files and variables with which etcd's clients use the credentials of a context file.
 import { createPrivateKey, type X509Certificate } from "node:crypto";
 import { resolve } from "node:path";
+import { shellQuote } from "../../../lib/text/shell-quote.ts";
+import { renewalTtlMsOf } from "../../../proto/renewable-certificate.ts";
 import { type Context, readContext } from "../../../sdk/context.ts";
-import { renewalTtlMsOf } from "../../../sdk/internal/renewable-certificate.ts";
-import { shellQuote } from "../../../sdk/internal/shell-quote.ts";
-import { readTls } from "../../../sdk/internal.ts";
+import { readTls } from "../../../sdk/for-recipes.ts";
 import { parseCertificates, writePrivateFile } from "../../../server/pki/pki-dir.ts";
 import { certificateNames } from "../../../server/transport/tls/certificate.ts";
 import { keyPem } from "../../../server/transport/tls/x509-library.ts";

@@ -4,7 +4,7 @@
 import { X509Certificate } from "node:crypto";
 import { existsSync } from "node:fs";
 import { join } from "node:path";
-import { shellQuote } from "../../../sdk/internal/shell-quote.ts";
+import { shellQuote } from "../../../lib/text/shell-quote.ts";
 import { rotateAuthorities, rotationSteps } from "../../../server/pki/ca-rotation.ts";
 import { PkiDir, writePrivateFile } from "../../../server/pki/pki-dir.ts";
 import { caDirOf, caFileOf, caNames, leafFileOf, leafNames } from "../../../server/pki/pki-paths.ts";

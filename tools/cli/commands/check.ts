@@ -1,10 +1,10 @@
 // `check perf|datascale`: write throughput and memory usage checks, with etcdctl's workloads.
 
+import { httpGetText } from "../../../lib/net/system-http-get.ts";
+import { goQuote } from "../../../lib/text/go-text.ts";
+import { shellQuote, shellQuotePositional } from "../../../lib/text/shell-quote.ts";
+import { readTls as loadTls, rpcMethods } from "../../../sdk/for-recipes.ts";
 import type { Client } from "../../../sdk/index.ts";
-import { shellQuote, shellQuotePositional } from "../../../sdk/internal/shell-quote.ts";
-import { readTls as loadTls, rpcMethods } from "../../../sdk/internal.ts";
-import { goQuote } from "../../../server/lib/go-text.ts";
-import { httpGetText } from "../../../server/lib/system/system-http-get.ts";
 import type { Command } from "../client/command.ts";
 import { CommandError, exitStatus, SilentExit } from "../client/command-error.ts";
 import { readTls } from "../client/connect.ts";

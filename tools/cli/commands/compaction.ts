@@ -1,6 +1,6 @@
 // `compaction`: discards the key history before a revision.
 
-import { rpcMethods } from "../../../sdk/internal.ts";
+import { rpcMethods } from "../../../sdk/for-recipes.ts";
 import type { Command } from "../client/command.ts";
 import { CommandError } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";

@@ -3,10 +3,10 @@
 import { X509Certificate } from "node:crypto";
 import { hostname } from "node:os";
 import { fileURLToPath } from "node:url";
-import { isLoopbackHost } from "../../../sdk/internal/loopback.ts";
-import { parseHost } from "../../../server/lib/foreign-requests.ts";
-import { systemClock } from "../../../server/lib/system/system-clock.ts";
-import type { KeyPairSource } from "../../../server/lib/system/system-https.ts";
+import { parseHost } from "../../../lib/net/foreign-requests.ts";
+import { isLoopbackHost } from "../../../lib/net/loopback.ts";
+import type { KeyPairSource } from "../../../lib/net/system-https.ts";
+import { systemClock } from "../../../lib/time/system-clock.ts";
 import { productVersion } from "../../../server/version.ts";
 import { readSites } from "../client/allowed-sites.ts";
 import type { Command } from "../client/command.ts";

@@ -11,7 +11,7 @@ import {
   parseContext,
   readContext,
 } from "../../../sdk/context.ts";
-import { readTls } from "../../../sdk/internal.ts";
+import { readTls } from "../../../sdk/for-recipes.ts";
 import { writePrivateFile } from "../../../server/pki/pki-dir.ts";
 import type { Command } from "../client/command.ts";
 import { badArguments, CommandError, exitStatus } from "../client/command-error.ts";

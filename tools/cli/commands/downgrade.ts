@@ -1,5 +1,5 @@
 // `downgrade validate|enable|cancel`.
-import { rpcMethods } from "../../../sdk/internal.ts";
+import { rpcMethods } from "../../../sdk/for-recipes.ts";
 import type { Command } from "../client/command.ts";
 import { badArguments } from "../client/command-error.ts";
 

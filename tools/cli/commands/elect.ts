@@ -1,8 +1,8 @@
 // `elect`: campaigns in an election and holds leadership until interrupted. With -l, observes the leader instead.
 
 import { RangeRequest } from "../../../proto/gen/etcdserverpb/rpc.ts";
-import { Election, openSession } from "../../../recipes/internal.ts";
-import { rpcMethods } from "../../../sdk/internal.ts";
+import { Election, openSession } from "../../../recipes/for-tools.ts";
+import { rpcMethods } from "../../../sdk/for-recipes.ts";
 import type { Command } from "../client/command.ts";
 import { badArguments, CommandError } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";

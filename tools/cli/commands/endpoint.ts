@@ -1,7 +1,7 @@
 // `endpoint health|status|hashkv`: queries each endpoint separately.
 
+import { ignoreDenial, rpcMethods } from "../../../sdk/for-recipes.ts";
 import type { Client } from "../../../sdk/index.ts";
-import { ignoreDenial, rpcMethods } from "../../../sdk/internal.ts";
 import { hasCode } from "../../diagnostics/client-errors.ts";
 import type { Command } from "../client/command.ts";
 import { CommandError, exitStatus, SilentExit } from "../client/command-error.ts";

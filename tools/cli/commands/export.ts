@@ -1,6 +1,6 @@
 // `export`: prints the keys under a prefix in a format that `import` and the console read.
 
-import { byteStringFrom } from "../../../server/lib/byte-string.ts";
+import { byteStringFrom } from "../../../lib/bytes/byte-string.ts";
 import { exportKeys } from "../../console/transfer/export-keys.ts";
 import { maxImportBytes } from "../../console/transfer/import-file.ts";
 import type { Command } from "../client/command.ts";

@@ -1,8 +1,8 @@
 // `gateway start`: runs the TCP gateway (tools/proxy/tcp).
 
 import { connect } from "node:tls";
-import { systemClock } from "../../../server/lib/system/system-clock.ts";
-import { descriptorsInUse, maxDescriptors } from "../../../server/lib/system/system-descriptors.ts";
+import { descriptorsInUse, maxDescriptors } from "../../../lib/process/system-descriptors.ts";
+import { systemClock } from "../../../lib/time/system-clock.ts";
 import { TcpGateway } from "../../proxy/tcp/tcp-gateway.ts";
 import { allowedHostsFlag, readAllowedHosts } from "../client/allowed-sites.ts";
 import type { Command } from "../client/command.ts";

@@ -1,6 +1,6 @@
 // `get`: reads a key or a range of keys.
 
-import { rpcMethods, type wire } from "../../../sdk/internal.ts";
+import { rpcMethods, type wire } from "../../../sdk/for-recipes.ts";
 import type { Command } from "../client/command.ts";
 import { badArguments, CommandError, exitStatus } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";

@@ -2,13 +2,13 @@
 
 import { X509Certificate } from "node:crypto";
 import { mkdirSync } from "node:fs";
+import type { Logger } from "../../../lib/log/logger.ts";
+import { systemClock } from "../../../lib/time/system-clock.ts";
+import { repeat } from "../../../lib/time/timers.ts";
 import { listEndpoints } from "../../../sdk/connection/address.ts";
+import { readTls as loadTls, type TlsSource } from "../../../sdk/for-recipes.ts";
 import { type ClientOptions, connect, type TlsOptions } from "../../../sdk/index.ts";
-import { repeat } from "../../../sdk/internal/clock.ts";
 import { checkTerminated } from "../../../sdk/internal/namespace.ts";
-import { readTls as loadTls, type TlsSource } from "../../../sdk/internal.ts";
-import type { Logger } from "../../../server/lib/logger.ts";
-import { systemClock } from "../../../server/lib/system/system-clock.ts";
 import { certificatesOf } from "../../../server/member/certificates.ts";
 import { certificateNames } from "../../../server/transport/tls/certificate.ts";
 import { TlsContext } from "../../../server/transport/tls/tls-context.ts";

@@ -1,6 +1,6 @@
 // `import`: writes the keys of a file from `export`, the console, Consul or etcdctl.
 
-import { byteStringFrom } from "../../../server/lib/byte-string.ts";
+import { byteStringFrom } from "../../../lib/bytes/byte-string.ts";
 import { type ImportKind, maxExamples, type RecipeName } from "../../console/shared/transfer.ts";
 import { type Entry, InvalidFileError } from "../../console/transfer/entry.ts";
 import { importFormats, maxImportBytes, readImportFile } from "../../console/transfer/import-file.ts";

@@ -1,7 +1,7 @@
 // `install` and `uninstall`: a member as a systemd service.
 import { existsSync, rmSync } from "node:fs";
+import { shellQuote } from "../../../lib/text/shell-quote.ts";
 import type { Client } from "../../../sdk/index.ts";
-import { shellQuote } from "../../../sdk/internal/shell-quote.ts";
 import type { Command } from "../client/command.ts";
 import { badArguments, CommandError, exitStatus } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";

@@ -3,8 +3,8 @@
 import { X509Certificate } from "node:crypto";
 import { readFileSync } from "node:fs";
 import { hostname } from "node:os";
-import { JobHandle, listJobs } from "../../../recipes/internal.ts";
-import { isDenied } from "../../../sdk/internal.ts";
+import { JobHandle, listJobs } from "../../../recipes/for-tools.ts";
+import { isDenied } from "../../../sdk/for-recipes.ts";
 import { certificateNames } from "../../../server/transport/tls/certificate.ts";
 import { scanJobs } from "../../console/live/job-scan.ts";
 import type { Command } from "../client/command.ts";

@@ -1,9 +1,9 @@
 // `lease grant|revoke|timetolive|list|keep-alive`.
 
-import { checkLeaseNamespace } from "../../../recipes/internal.ts";
-import { sleep, systemClock } from "../../../sdk/internal/clock.ts";
-import { rpcMethods } from "../../../sdk/internal.ts";
-import { leaseId } from "../../../server/lib/go-text.ts";
+import { leaseId } from "../../../lib/text/go-text.ts";
+import { sleep, systemClock } from "../../../lib/time/timers.ts";
+import { checkLeaseNamespace } from "../../../recipes/for-tools.ts";
+import { rpcMethods } from "../../../sdk/for-recipes.ts";
 import type { Command } from "../client/command.ts";
 import { badArguments, CommandError, exitStatus } from "../client/command-error.ts";
 import { integerFault } from "../client/flag-values.ts";

@@ -1,9 +1,9 @@
 // `lock`: holds a lock until interrupted, or while a command runs.
 
+import { shellQuotePositional } from "../../../lib/text/shell-quote.ts";
 import { RangeRequest } from "../../../proto/gen/etcdserverpb/rpc.ts";
-import { type HeldLock, Mutex, openSession } from "../../../recipes/internal.ts";
-import { shellQuotePositional } from "../../../sdk/internal/shell-quote.ts";
-import { rpcMethods } from "../../../sdk/internal.ts";
+import { type HeldLock, Mutex, openSession } from "../../../recipes/for-tools.ts";
+import { rpcMethods } from "../../../sdk/for-recipes.ts";
 import { acquireWithin } from "../client/acquire-within.ts";
 import type { Command } from "../client/command.ts";
 import { badArguments, CommandError, exitStatus, SilentExit } from "../client/command-error.ts";

@@ -1,6 +1,6 @@
 // `alarm`, `move-leader` and `defrag`.
 
-import { rpcMethods, type wire } from "../../../sdk/internal.ts";
+import { rpcMethods, type wire } from "../../../sdk/for-recipes.ts";
 import type { Command } from "../client/command.ts";
 import { badArguments, exitStatus, SilentExit } from "../client/command-error.ts";
 import { parseMemberId } from "../client/ids.ts";

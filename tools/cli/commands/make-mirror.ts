@@ -1,7 +1,7 @@
 // `make-mirror`: replicates a key prefix to another cluster until interrupted.
 
+import { repeat, systemClock } from "../../../lib/time/timers.ts";
 import { QuorateError } from "../../../sdk/index.ts";
-import { repeat, systemClock } from "../../../sdk/internal/clock.ts";
 import { checkNamespace } from "../../../sdk/internal/namespace.ts";
 import type { Command } from "../client/command.ts";
 import { badArguments } from "../client/command-error.ts";

@@ -2,7 +2,7 @@
 
 import { MembershipDefinition } from "../../../proto/gen/quoratepb/membership.ts";
 import { method } from "../../../sdk/call/methods.ts";
-import { rpcMethods, type wire } from "../../../sdk/internal.ts";
+import { rpcMethods, type wire } from "../../../sdk/for-recipes.ts";
 import { tokenList } from "../../diagnostics/credentials.ts";
 import type { Command } from "../client/command.ts";
 import { badArguments, CommandError } from "../client/command-error.ts";

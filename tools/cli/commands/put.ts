@@ -1,6 +1,6 @@
 // `put`: writes a key, with a value from the command line or from standard input.
 
-import { rpcMethods, type wire } from "../../../sdk/internal.ts";
+import { rpcMethods, type wire } from "../../../sdk/for-recipes.ts";
 import type { Command } from "../client/command.ts";
 import { badArguments } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";

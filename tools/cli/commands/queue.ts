@@ -1,6 +1,6 @@
 // `queue retry`: requeues the dead letters of a queue.
 
-import { Queue, retryRead, StoredLayout, waitForCluster } from "../../../recipes/internal.ts";
+import { Queue, retryRead, StoredLayout, waitForCluster } from "../../../recipes/for-tools.ts";
 import type { CallOptions, Client } from "../../../sdk/index.ts";
 import type { Command } from "../client/command.ts";
 import { CommandError } from "../client/command-error.ts";

@@ -1,7 +1,7 @@
 // `registry xds-bootstrap`: prints the file that points a gRPC client or Envoy at the xDS server.
 import { isIP } from "node:net";
 import { resolve } from "node:path";
-import { isWildcard } from "../../../sdk/internal/own-address.ts";
+import { isWildcard } from "../../../lib/net/own-address.ts";
 import { canonicalDomain, isDomainName } from "../../discovery/dns/records.ts";
 import { type BootstrapOptions, envoyBootstrap, grpcBootstrap } from "../../discovery/xds/bootstrap.ts";
 import type { Command } from "../client/command.ts";

@@ -1,9 +1,9 @@
 // `registry serve`: serves the service registry over DNS, HTTP and xDS (tools/discovery).
 
 import { isIP } from "node:net";
-import { isWildcard } from "../../../sdk/internal/own-address.ts";
+import { isWildcard } from "../../../lib/net/own-address.ts";
+import { systemClock } from "../../../lib/time/system-clock.ts";
 import { discoveryDescriptions } from "../../../server/lib/metrics/metric-descriptions.ts";
-import { systemClock } from "../../../server/lib/system/system-clock.ts";
 import { hostPort } from "../../../server/transport/listen-url.ts";
 import type { CheckerSettings } from "../../discovery/checker-runner.ts";
 import type { DnsOptions } from "../../discovery/discovery-server.ts";

@@ -1,7 +1,7 @@
 // `role add|delete|get|list|grant-permission|revoke-permission`.
 
-import { rpcMethods } from "../../../sdk/internal.ts";
-import { fromBytes } from "../../../server/lib/lossless-utf8.ts";
+import { fromBytes } from "../../../lib/text/lossless-utf8.ts";
+import { rpcMethods } from "../../../sdk/for-recipes.ts";
 import type { Command } from "../client/command.ts";
 import { badArguments } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";

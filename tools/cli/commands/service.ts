@@ -1,6 +1,7 @@
 // `service list|show|register`: queries the service registry and registers instances. The commands for operators are
 // in `service/manage.ts`.
 
+import { sleep } from "../../../lib/time/timers.ts";
 import {
   checkedService,
   describeAbsence,
@@ -8,9 +9,8 @@ import {
   type RegisterOptions,
   type Registration,
   Registry,
-} from "../../../recipes/internal.ts";
+} from "../../../recipes/for-tools.ts";
 import type { Client } from "../../../sdk/index.ts";
-import { sleep } from "../../../sdk/internal/clock.ts";
 import { minSessionTtlMs } from "../../../sdk/internal/ttl.ts";
 import { checkServiceConfig } from "../../diagnostics/index.ts";
 import type { Command } from "../client/command.ts";

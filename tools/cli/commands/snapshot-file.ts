@@ -2,14 +2,14 @@
 
 import { statSync } from "node:fs";
 import { join, resolve } from "node:path";
-import { shellQuote } from "../../../sdk/internal/shell-quote.ts";
+import { openForReading } from "../../../lib/files/system-read-file.ts";
+import type { Logger } from "../../../lib/log/logger.ts";
+import { shellQuote } from "../../../lib/text/shell-quote.ts";
+import { systemClock } from "../../../lib/time/system-clock.ts";
 import { BboltReader, CorruptFileError } from "../../../server/backup/bbolt/file-reader.ts";
 import { keyValueHashOf, statusOf } from "../../../server/backup/bbolt/hashes.ts";
 import { defaultPeerUrls } from "../../../server/core/replica/membership/peer-urls.ts";
 import { dataFiles } from "../../../server/lib/data-files.ts";
-import type { Logger } from "../../../server/lib/logger.ts";
-import { systemClock } from "../../../server/lib/system/system-clock.ts";
-import { openForReading } from "../../../server/lib/system/system-read-file.ts";
 import type { RestoreOptions, RestoreResult } from "../../../server/lifecycle/bootstrap/restore.ts";
 import { PkiDir } from "../../../server/pki/pki-dir.ts";
 import { caDirOf } from "../../../server/pki/pki-paths.ts";

@@ -1,9 +1,9 @@
 // `snapshot save`: streams a snapshot from one member to a file.
 import { type FileHandle, open, rm, stat } from "node:fs/promises";
 import { dirname } from "node:path";
+import { systemDisk } from "../../../lib/files/system-disk.ts";
 import { isS3Url } from "../../../server/backup/location.ts";
 import { digestBytes, readDigest } from "../../../server/backup/snapshot-file.ts";
-import { systemDisk } from "../../../server/lib/system/system-disk.ts";
 import type { Command } from "../client/command.ts";
 import { badArguments, CommandError, exitStatus } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";

@@ -1,6 +1,6 @@
 // `token create|list|revoke|generate`.
 
-import { shellQuote } from "../../../sdk/internal/shell-quote.ts";
+import { shellQuote } from "../../../lib/text/shell-quote.ts";
 import { formatJoinToken, generateJoinToken, parseJoinToken } from "../../../server/pki/join-token.ts";
 import { tokenList } from "../../diagnostics/credentials.ts";
 import type { Command } from "../client/command.ts";

@@ -1,10 +1,10 @@
 // `top`: the largest prefixes, the busiest clients, and what each user holds.
 
+import { type ByteString, byteStringFrom, bytesOf, endOfPrefix } from "../../../lib/bytes/byte-string.ts";
+import { groupOf, PrefixGroups } from "../../../lib/collections/prefix-groups.ts";
 import type { TopClientsResponse } from "../../../proto/gen/quoratepb/quota.ts";
+import { isDenied, nextPageLimit, readFittingPage, rpcMethods } from "../../../sdk/for-recipes.ts";
 import { bytesCodec } from "../../../sdk/index.ts";
-import { isDenied, nextPageLimit, readFittingPage, rpcMethods } from "../../../sdk/internal.ts";
-import { type ByteString, byteStringFrom, bytesOf, endOfPrefix } from "../../../server/lib/byte-string.ts";
-import { groupOf, PrefixGroups } from "../../../server/lib/collections/prefix-groups.ts";
 import { rangeOf, spanOf } from "../../console/keys/key-span.ts";
 import { hasCode } from "../../diagnostics/client-errors.ts";
 import { size } from "../../diagnostics/finding.ts";

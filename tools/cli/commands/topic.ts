@@ -1,6 +1,6 @@
 // `topic skip`: moves a named reader past the messages at which it has stopped.
 
-import { skipMessages, waitForCluster } from "../../../recipes/internal.ts";
+import { skipMessages, waitForCluster } from "../../../recipes/for-tools.ts";
 import type { Command } from "../client/command.ts";
 import { badArguments } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";

@@ -1,7 +1,7 @@
 // `txn`: reads comparisons, success requests and failure requests from stdin, each section ended by an empty line.
 // Early EOF is an error, so a partial transaction is never sent.
 
-import { rpcMethods, type wire } from "../../../sdk/internal.ts";
+import { rpcMethods, type wire } from "../../../sdk/for-recipes.ts";
 import type { Command } from "../client/command.ts";
 import { badArguments, CommandError, exitStatus } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";

@@ -1,8 +1,8 @@
 // `undo`: returns the keys under a prefix to an earlier revision, after a preview.
 
 import { rm } from "node:fs/promises";
+import { shellQuote } from "../../../lib/text/shell-quote.ts";
 import { QuorateError } from "../../../sdk/index.ts";
-import { shellQuote } from "../../../sdk/internal/shell-quote.ts";
 import type { Command } from "../client/command.ts";
 import { badArguments, CommandError, exitStatus, SilentExit } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";

@@ -1,6 +1,6 @@
 // `user add|delete|get|list|passwd|grant-role|revoke-role`.
 
-import { rpcMethods } from "../../../sdk/internal.ts";
+import { rpcMethods } from "../../../sdk/for-recipes.ts";
 import type { Command } from "../client/command.ts";
 import { badArguments } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";

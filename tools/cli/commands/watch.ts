@@ -2,11 +2,11 @@
 // -i, reads watch requests from stdin, one per line.
 
 import { constants } from "node:os";
+import { goQuote } from "../../../lib/text/go-text.ts";
+import { variableText } from "../../../lib/text/value-syntax.ts";
 import { WatchResponse } from "../../../proto/gen/etcdserverpb/rpc.ts";
+import type { wireKv } from "../../../sdk/for-recipes.ts";
 import { bytesCodec, type KeyOrRange, QuorateError, type Watch, type WatchEvent } from "../../../sdk/index.ts";
-import { variableText } from "../../../sdk/internal/value-syntax.ts";
-import type { wireKv } from "../../../sdk/internal.ts";
-import { goQuote } from "../../../server/lib/go-text.ts";
 import type { Command } from "../client/command.ts";
 import { badArguments, CommandError, exitStatus, SilentExit } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";

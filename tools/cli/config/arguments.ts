@@ -1,6 +1,6 @@
 // Arguments, flags and errors that the `config` commands share.
 
-import { ConfigError, encryptionKeysVariable, splitKeys } from "../../../recipes/internal.ts";
+import { ConfigError, encryptionKeysVariable, splitKeys } from "../../../recipes/for-tools.ts";
 import { AuthError, InvalidArgumentError, QuorateError } from "../../../sdk/index.ts";
 import type { Command } from "../client/command.ts";
 import { badArguments, CommandError, exitStatus } from "../client/command-error.ts";

@@ -13,7 +13,7 @@ import {
   loadConfigWithBackoff,
   releaseSource,
   withoutSurvivor,
-} from "../../../recipes/internal.ts";
+} from "../../../recipes/for-tools.ts";
 import type { Client, Logger, StandardSchema } from "../../../sdk/index.ts";
 import type { Command } from "../client/command.ts";
 import { badArguments, CommandError, exitStatus, SilentExit } from "../client/command-error.ts";

@@ -1,5 +1,5 @@
 // Converts configuration values to environment variables for `config exec`. The names are those that `envSource` reads.
-import { type ConfigTree, fold, isTree, pathText, variableName } from "../../../recipes/internal.ts";
+import { type ConfigTree, fold, isTree, pathText, variableName } from "../../../recipes/for-tools.ts";
 import { CommandError, exitStatus } from "../client/command-error.ts";
 
 /** Linux's limit for one `NAME=value` string, including its terminator (MAX_ARG_STRLEN). */

@@ -1,5 +1,6 @@
 // `config list|get|diff|history|status`: the commands that only read releases.
 
+import { shellQuotePositional } from "../../../lib/text/shell-quote.ts";
 import {
   type ConfigIssue,
   ConfigReleases,
@@ -14,8 +15,7 @@ import {
   type ReleaseDiff,
   requirePath,
   valueAt,
-} from "../../../recipes/internal.ts";
-import { shellQuotePositional } from "../../../sdk/internal/shell-quote.ts";
+} from "../../../recipes/for-tools.ts";
 import type { Command } from "../client/command.ts";
 import { badArguments, CommandError, exitStatus } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";

@@ -1,6 +1,7 @@
 // Output of `quorate config`: text and tables on a terminal, JSON otherwise.
-import type { PublishResult, ReleaseDiff, ReleaseInfo, ReleaseStatus } from "../../../recipes/internal.ts";
-import { shellQuotePositional } from "../../../sdk/internal/shell-quote.ts";
+
+import { shellQuotePositional } from "../../../lib/text/shell-quote.ts";
+import type { PublishResult, ReleaseDiff, ReleaseInfo, ReleaseStatus } from "../../../recipes/for-tools.ts";
 import type { CommandContext } from "../client/context.ts";
 import { adviceWithFlags } from "../client/diagnosis-output.ts";
 import { withNpxPrefix } from "../npx-prefix.ts";

@@ -1,5 +1,6 @@
 // The `config` commands that change releases, and their progress.
 
+import { decodeExactly } from "../../../lib/text/decode.ts";
 import {
   type CanarySelector,
   ConfigReleases,
@@ -11,9 +12,8 @@ import {
   type ReleaseStatus,
   type RolloutOptions,
   requirePath,
-} from "../../../recipes/internal.ts";
+} from "../../../recipes/for-tools.ts";
 import { QuorateError } from "../../../sdk/index.ts";
-import { decodeExactly } from "../../../sdk/internal/text.ts";
 import type { Command } from "../client/command.ts";
 import { badArguments, CommandError, exitStatus } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";

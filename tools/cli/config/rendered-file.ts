@@ -2,9 +2,9 @@
 import { constants, existsSync } from "node:fs";
 import { access, chmod, realpath, rm, stat } from "node:fs/promises";
 import { basename, dirname, join } from "node:path";
-import { timeLimit } from "../../../recipes/internal.ts";
-import { readFileIfExists, replaceFile } from "../../../sdk/internal/atomic-file.ts";
-import { systemClock } from "../../../sdk/internal/clock.ts";
+import { readFileIfExists, replaceFile } from "../../../lib/files/atomic-file.ts";
+import { systemClock } from "../../../lib/time/timers.ts";
+import { timeLimit } from "../../../recipes/for-tools.ts";
 import { CommandError, exitStatus } from "../client/command-error.ts";
 import type { Environment } from "../client/flag-values.ts";
 import { startShellCommand } from "../process/program.ts";

@@ -1,5 +1,5 @@
 // The other environment of `config diff` and `config copy`.
-import { ConfigReleases } from "../../../recipes/internal.ts";
+import { ConfigReleases } from "../../../recipes/for-tools.ts";
 import { checkNamespace } from "../../../sdk/internal/namespace.ts";
 import { badArguments } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";

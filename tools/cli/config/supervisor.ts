@@ -1,7 +1,7 @@
 // Runs the program of `config exec`, and restarts it when its variables change.
 import { isDeepStrictEqual } from "node:util";
-import { systemClock } from "../../../sdk/internal/clock.ts";
-import { raceTimeout } from "../../../server/lib/sleep.ts";
+import { raceTimeout } from "../../../lib/time/sleep.ts";
+import { systemClock } from "../../../lib/time/timers.ts";
 import type { Environment } from "../client/flag-values.ts";
 import { Program, terminationSignals } from "../process/program.ts";
 

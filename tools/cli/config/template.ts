@@ -1,7 +1,7 @@
 // Mustache templates for `config render`. Unlike standard Mustache, nothing is HTML-escaped and a missing value is an
 // error: an empty string in a configuration file is often valid, and wrong.
 import Mustache, { type TemplateSpans } from "mustache";
-import { type ConfigTree, isTree, maxDocumentDepth, parsePath, valueAt } from "../../../recipes/internal.ts";
+import { type ConfigTree, isTree, maxDocumentDepth, parsePath, valueAt } from "../../../recipes/for-tools.ts";
 
 /** Renders a template. Its errors name paths, but never contain values. */
 export type Template = (values: ConfigTree) => string;

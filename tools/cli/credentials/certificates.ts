@@ -2,8 +2,8 @@
 import { X509Certificate } from "node:crypto";
 import { statSync } from "node:fs";
 import { CertificatesDefinition } from "../../../proto/gen/quoratepb/certificate.ts";
+import { expiryMsOf, renewableUnit } from "../../../proto/renewable-certificate.ts";
 import { method } from "../../../sdk/call/methods.ts";
-import { expiryMsOf, renewableUnit } from "../../../sdk/internal/renewable-certificate.ts";
 import { caIdOf } from "../../../server/pki/client-certificates.ts";
 import { isNotYetValid, PkiDir } from "../../../server/pki/pki-dir.ts";
 import { sealCas } from "../../../server/pki/recovery.ts";

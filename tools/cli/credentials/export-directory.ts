@@ -3,9 +3,9 @@
 import { X509Certificate } from "node:crypto";
 import { basename, join } from "node:path";
 import { decodeJwt, errors } from "jose";
+import { shellQuote } from "../../../lib/text/shell-quote.ts";
+import { renewalTtlMsOf } from "../../../proto/renewable-certificate.ts";
 import type { Context } from "../../../sdk/context.ts";
-import { renewalTtlMsOf } from "../../../sdk/internal/renewable-certificate.ts";
-import { shellQuote } from "../../../sdk/internal/shell-quote.ts";
 import { certificateNames } from "../../../server/transport/tls/certificate.ts";
 import { cannotReplace, readOutputFile } from "../client/output-file.ts";
 

@@ -1,13 +1,13 @@
 // Obtains the certificate that `cert export` writes: that of a context, renewed if it is due, with the mark for the HTTP APIs.
 import { randomInt, X509Certificate } from "node:crypto";
+import { sleep } from "../../../lib/time/sleep.ts";
+import { systemClock } from "../../../lib/time/system-clock.ts";
 import { CertificatesDefinition } from "../../../proto/gen/quoratepb/certificate.ts";
+import { expiryMsOf, renewalTtlMsOf } from "../../../proto/renewable-certificate.ts";
 import { method } from "../../../sdk/call/methods.ts";
 import { type Context, withContextPath } from "../../../sdk/context.ts";
+import { readTls } from "../../../sdk/for-recipes.ts";
 import { type Client, connect, QuorateError } from "../../../sdk/index.ts";
-import { expiryMsOf, renewalTtlMsOf } from "../../../sdk/internal/renewable-certificate.ts";
-import { readTls } from "../../../sdk/internal.ts";
-import { sleep } from "../../../server/lib/sleep.ts";
-import { systemClock } from "../../../server/lib/system/system-clock.ts";
 import { certificateNames } from "../../../server/transport/tls/certificate.ts";
 import { CommandError } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";

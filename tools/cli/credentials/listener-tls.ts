@@ -3,7 +3,7 @@
 import { X509Certificate } from "node:crypto";
 import { statSync } from "node:fs";
 import { createSecureContext } from "node:tls";
-import type { KeyPair, KeyPairSource } from "../../../server/lib/system/system-https.ts";
+import type { KeyPair, KeyPairSource } from "../../../lib/net/system-https.ts";
 import { badArguments } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";
 import { readKeyPair } from "../client/read-input.ts";

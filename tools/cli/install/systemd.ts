@@ -1,7 +1,7 @@
 // Runs systemd's tools, and waits for the unit to become ready.
 import { execFile } from "node:child_process";
 import { promisify } from "node:util";
-import { sleep, systemClock } from "../../../sdk/internal/clock.ts";
+import { sleep, systemClock } from "../../../lib/time/timers.ts";
 import { CommandError } from "../client/command-error.ts";
 import { unitName } from "./unit.ts";
 

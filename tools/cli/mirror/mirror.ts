@@ -1,9 +1,9 @@
 // Replicates a key prefix to another cluster. The watch starts before the initial copy, so no event is missed. Events
 // that the copy already includes are skipped, so a key never reverts to an older value.
 
+import { byteStringFrom, bytesOf, endOfPrefix } from "../../../lib/bytes/byte-string.ts";
+import { isDenied, rpcMethods, type wire } from "../../../sdk/for-recipes.ts";
 import { bytesCodec, type Client, type KeyValue, QuorateError, type WatchEvent } from "../../../sdk/index.ts";
-import { isDenied, rpcMethods, type wire } from "../../../sdk/internal.ts";
-import { byteStringFrom, bytesOf, endOfPrefix } from "../../../server/lib/byte-string.ts";
 import { CommandError } from "../client/command-error.ts";
 import { type RetryOptions, retry } from "../client/retry.ts";
 

@@ -1,6 +1,7 @@
 // `-w fields`: one `"Name" : value` pair per line, with Go-quoted strings.
-import type { wire, wireKv } from "../../../sdk/internal.ts";
-import { goDuration, goQuote } from "../../../server/lib/go-text.ts";
+
+import { goDuration, goQuote } from "../../../lib/text/go-text.ts";
+import type { wire, wireKv } from "../../../sdk/for-recipes.ts";
 import type { Views } from "./printable.ts";
 import { alarmName } from "./simple.ts";
 

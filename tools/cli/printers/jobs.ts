@@ -1,8 +1,8 @@
 // The output of `job list` and `job show`.
 
-import type { JobInfo, JobInstance, JobOrder, JobResult } from "../../../recipes/internal.ts";
-import { formatLeaseId } from "../../../sdk/internal.ts";
-import { goDuration } from "../../../server/lib/go-text.ts";
+import { goDuration } from "../../../lib/text/go-text.ts";
+import type { JobInfo, JobInstance, JobOrder, JobResult } from "../../../recipes/for-tools.ts";
+import { formatLeaseId } from "../../../sdk/for-recipes.ts";
 import { errorText, lateSlotMs, patternText, rivalPatterns } from "../../diagnostics/doctor/jobs.ts";
 import { describeHolder } from "../../diagnostics/explain/explanation.ts";
 import { lines, table, timeOf } from "./report.ts";

@@ -1,7 +1,7 @@
 // `-w json`: responses with the field names of etcd's Go structs. Zero values are omitted, as with `omitempty`.
 
-import { formatLeaseId, type wire, type wireKv } from "../../../sdk/internal.ts";
-import { type GoJson, goDuration, goJson } from "../../../server/lib/go-text.ts";
+import { type GoJson, goDuration, goJson } from "../../../lib/text/go-text.ts";
+import { formatLeaseId, type wire, type wireKv } from "../../../sdk/for-recipes.ts";
 import type { Done, Views } from "./printable.ts";
 
 type Fields = { readonly [name: string]: GoJson | undefined };

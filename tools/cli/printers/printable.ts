@@ -1,7 +1,7 @@
 // The results that commands print: etcd response messages, and values derived from them.
 
-import type { LeasedInstance } from "../../../recipes/internal.ts";
-import type { RpcMethod, wire } from "../../../sdk/internal.ts";
+import type { LeasedInstance } from "../../../recipes/for-tools.ts";
+import type { RpcMethod, wire } from "../../../sdk/for-recipes.ts";
 import type { keyValueHashOf, statusOf } from "../../../server/backup/bbolt/hashes.ts";
 import type { Explanation, Finding } from "../../diagnostics/index.ts";
 import type { ServiceSummary } from "../service/summary.ts";

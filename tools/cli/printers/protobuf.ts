@@ -1,5 +1,5 @@
 // `-w protobuf`: the encoded response message. For lease commands, etcdctl prints only the header.
-import { rpcMethods } from "../../../sdk/internal.ts";
+import { rpcMethods } from "../../../sdk/for-recipes.ts";
 import type { Views } from "./printable.ts";
 
 export const protobufViews: Views = {

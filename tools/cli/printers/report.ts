@@ -1,5 +1,5 @@
 // Output of the commands that etcdctl does not have: text and tables on a terminal, JSON otherwise.
-import { escapeControls, escapeControlsInLines } from "../../../sdk/internal/escape-controls.ts";
+import { escapeControls, escapeControlsInLines } from "../../../lib/text/escape-controls.ts";
 import { CommandError, exitStatus } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";
 import { drawTable } from "./table.ts";

@@ -1,9 +1,9 @@
 // `-w simple`: the default plain-text format.
 
-import { escapeControls } from "../../../sdk/internal/escape-controls.ts";
-import type { wire, wireKv } from "../../../sdk/internal.ts";
+import { escapeControls } from "../../../lib/text/escape-controls.ts";
+import { goDuration, goSize, hexBytes, leaseId } from "../../../lib/text/go-text.ts";
+import type { wire, wireKv } from "../../../sdk/for-recipes.ts";
 import { prefixEnd } from "../../../sdk/keys/keys.ts";
-import { goDuration, goSize, hexBytes, leaseId } from "../../../server/lib/go-text.ts";
 import type { EndpointHealth, PrintableOf, Views } from "./printable.ts";
 
 const lineEnd = Buffer.from("\n");

@@ -1,8 +1,8 @@
 // `-w table`: etcdctl's table layout, with centered headings and right-aligned cells.
 
 import stringWidth from "string-width";
-import { escapeControls } from "../../../sdk/internal/escape-controls.ts";
-import { goDuration } from "../../../server/lib/go-text.ts";
+import { escapeControls } from "../../../lib/text/escape-controls.ts";
+import { goDuration } from "../../../lib/text/go-text.ts";
 import type { Views } from "./printable.ts";
 import { memberCells, snapshotCells, statusCells } from "./simple.ts";
 

@@ -1,7 +1,7 @@
 // Finds and signals all processes of a program: the one that was started, and those that it started.
 import { existsSync, readdirSync, readFileSync } from "node:fs";
 import { constants } from "node:os";
-import { sleep, systemClock } from "../../../sdk/internal/clock.ts";
+import { sleep, systemClock } from "../../../lib/time/timers.ts";
 
 /** The processes of one program: a {@link ProcessTree}, or a job object on Windows. */
 export interface ProgramTree {

@@ -1,7 +1,7 @@
 // What a member with managed certificates tells the operator once it is ready.
 import { fstatSync } from "node:fs";
 import { resolve } from "node:path";
-import { shellQuote } from "../../../sdk/internal/shell-quote.ts";
+import { shellQuote } from "../../../lib/text/shell-quote.ts";
 import { joinSettingsOf } from "../../../server/backup/join-settings.ts";
 import type { MemberConfig } from "../../../server/config.ts";
 import { linkPkiDir } from "../credentials/local-credentials.ts";

@@ -1,6 +1,7 @@
 // The backup flags of a printed join command.
+
+import { shellQuote } from "../../../lib/text/shell-quote.ts";
 import type { BackupSettings } from "../../../proto/gen/quoratepb/token.ts";
-import { shellQuote } from "../../../sdk/internal/shell-quote.ts";
 import { flagsByName } from "./flags-table.ts";
 import { localSchedule } from "./resolve-backup.ts";
 

@@ -1,9 +1,9 @@
 // Validates a member's flags for its sidecars.
 
 import { isIP } from "node:net";
-import { isWildcard } from "../../../sdk/internal/own-address.ts";
+import { isWildcard } from "../../../lib/net/own-address.ts";
+import { parseSizeBytes, splitList } from "../../../lib/text/value-syntax.ts";
 import { parseServicePrefix } from "../../../sdk/internal/service-prefix.ts";
-import { parseSizeBytes, splitList } from "../../../sdk/internal/value-syntax.ts";
 import { canonicalDomain, isDomainName, isUdpPayloadSize } from "../../discovery/dns/records.ts";
 import type { Environment } from "../client/flag-values.ts";
 import { allowUnterminatedFlag } from "../client/global-flags.ts";

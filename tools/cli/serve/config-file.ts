@@ -13,7 +13,7 @@ import {
   parseYaml,
   type Scalar,
   type YAMLMap,
-} from "../../../recipes/internal.ts";
+} from "../../../recipes/for-tools.ts";
 import { readTextFile } from "../client/read-input.ts";
 import type { Flag } from "../flag.ts";
 import { nearestName } from "../nearest-name.ts";

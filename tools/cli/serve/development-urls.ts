@@ -1,7 +1,7 @@
 // Derives the other URLs of a single development member from --listen-client-urls. etcd refuses to start if that flag is
 // set without --advertise-client-urls, so this changes the meaning of no command line that etcd accepts.
 // The data directory is not open yet, so `checkDerivedPeerUrls` later compares the result with the stored membership.
-import { isLoopbackHost } from "../../../sdk/internal/loopback.ts";
+import { isLoopbackHost } from "../../../lib/net/loopback.ts";
 import { isListenUrl, tcpTargetsOf } from "../../../server/transport/listen-url.ts";
 import { flagsByName } from "./flags-table.ts";
 import type { Setting } from "./setting.ts";

@@ -1,5 +1,5 @@
 // Parses flag values. The syntax is Go's, for compatibility with existing etcd scripts and configuration files.
-import { parseDurationMs, parseSizeBytes, splitList } from "../../../sdk/internal/value-syntax.ts";
+import { parseDurationMs, parseSizeBytes, splitList } from "../../../lib/text/value-syntax.ts";
 import type { Flag, FlagType } from "../flag.ts";
 
 const trueTexts = ["1", "t", "T", "TRUE", "true", "True"];

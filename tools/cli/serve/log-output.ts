@@ -1,7 +1,7 @@
 // Log outputs: stderr, stdout and files, with optional size-based rotation.
 
-import type { LogLevel } from "../../../server/lib/logger.ts";
-import { type LogRotation, openLogFile, standardStream } from "../../../server/lib/system/system-log-file.ts";
+import type { LogLevel } from "../../../lib/log/logger.ts";
+import { type LogRotation, openLogFile, standardStream } from "../../../lib/log/system-log-file.ts";
 
 export interface LogSettings {
   readonly level: LogLevel;

@@ -1,7 +1,7 @@
 // Sends the readiness notification to systemd (Type=notify). Node.js has no Unix datagram sockets, so this runs
 // `systemd-notify`, and the unit needs NotifyAccess=all.
 import { execFile } from "node:child_process";
-import type { Logger } from "../../../server/lib/logger.ts";
+import type { Logger } from "../../../lib/log/logger.ts";
 
 export function notifyReady(logger: Logger): void {
   const socket = process.env["NOTIFY_SOCKET"] ?? "";

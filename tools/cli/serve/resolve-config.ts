@@ -3,15 +3,15 @@
 
 import { isIP } from "node:net";
 import { totalmem } from "node:os";
+import { type ParsedSite, parseHost, parseOrigin } from "../../../lib/net/foreign-requests.ts";
+import { memoryLimitBytes } from "../../../lib/process/system-memory-limit.ts";
+import { parseDurationMs } from "../../../lib/text/value-syntax.ts";
 import type { ClientOptions } from "../../../sdk/index.ts";
-import { parseDurationMs } from "../../../sdk/internal/value-syntax.ts";
 import type { MemberConfig } from "../../../server/config.ts";
 import { defaultApiVersion, defaultQuotaBytes } from "../../../server/config.ts";
 import type { AutoCompaction } from "../../../server/core/replica/maintenance/auto-compactor.ts";
 import { maintenanceIntervals } from "../../../server/core/replica/maintenance/maintenance-intervals.ts";
 import { supportedFeatureVersions } from "../../../server/core/state/feature-version.ts";
-import { type ParsedSite, parseHost, parseOrigin } from "../../../server/lib/foreign-requests.ts";
-import { memoryLimitBytes } from "../../../server/lib/system/system-memory-limit.ts";
 import { defaultMemoryBudgetBytes, minMemoryBudgetBytes } from "../../../server/member/memory.ts";
 import type { TokenSettings } from "../../../server/services/auth/auth-components.ts";
 import { type JwtSignMethod, jwtSignMethods } from "../../../server/services/auth/jwt-sign-methods.ts";

@@ -1,8 +1,8 @@
 // Resolves the logging flags: outputs, level, format and rotation.
 
-import { isObject } from "../../../sdk/internal/json-fields.ts";
-import type { LogLevel } from "../../../server/lib/logger.ts";
-import type { LogRotation } from "../../../server/lib/system/system-log-file.ts";
+import type { LogLevel } from "../../../lib/log/logger.ts";
+import type { LogRotation } from "../../../lib/log/system-log-file.ts";
+import { isObject } from "../../../lib/text/json-fields.ts";
 import type { LogSettings } from "./log-output.ts";
 import type { Problem } from "./setting.ts";
 import type { SettingsTable } from "./settings-table.ts";

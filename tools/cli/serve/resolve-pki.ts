@@ -5,7 +5,7 @@ import { existsSync } from "node:fs";
 import { isIP, isIPv6 } from "node:net";
 import { networkInterfaces } from "node:os";
 import { join, resolve } from "node:path";
-import { defaultRouteProbe, isIpv6Only, sourceAddress } from "../../../sdk/internal/own-address.ts";
+import { defaultRouteProbe, isIpv6Only, sourceAddress } from "../../../lib/net/own-address.ts";
 import type { MemberConfig } from "../../../server/config.ts";
 import { parseJoinToken } from "../../../server/pki/join-token.ts";
 import { caDirOf, caFileOf, leafFileOf } from "../../../server/pki/pki-paths.ts";

@@ -1,10 +1,10 @@
 // Derives the registry sidecar's user, and its permissions, from a member's flags.
 
 import { createHash } from "node:crypto";
+import { byteStringFrom, endOfPrefix } from "../../../lib/bytes/byte-string.ts";
+import { variableText } from "../../../lib/text/value-syntax.ts";
 import { parseServicePrefix } from "../../../sdk/internal/service-prefix.ts";
-import { variableText } from "../../../sdk/internal/value-syntax.ts";
 import type { Permission } from "../../../server/core/state/auth/user-role-codec.ts";
-import { byteStringFrom, endOfPrefix } from "../../../server/lib/byte-string.ts";
 import type { SidecarUser } from "../../../server/pki/sidecar-user.ts";
 import { defaultSkyDnsPrefix } from "../../discovery/dns/records.ts";
 import type { Environment } from "../client/flag-values.ts";

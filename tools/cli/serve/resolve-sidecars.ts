@@ -1,7 +1,7 @@
 // Decides which sidecars a member runs, the console and the registry server, and with which flags.
 
 import { isIP } from "node:net";
-import { isLoopbackHost } from "../../../sdk/internal/loopback.ts";
+import { isLoopbackHost } from "../../../lib/net/loopback.ts";
 import { hostsOfUrls } from "../../../server/pki/pki-dir.ts";
 import { allowUnterminatedFlag, namespaceFlag, servicePrefixFlag } from "../client/global-flags.ts";
 import type { Flag } from "../flag.ts";

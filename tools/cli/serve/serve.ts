@@ -2,14 +2,14 @@
 // validated.
 
 import { arch, platform } from "node:process";
+import type { Logger } from "../../../lib/log/logger.ts";
+import { MutableLogLevel } from "../../../lib/log/logger.ts";
+import type { LogFormat } from "../../../lib/log/system-logger.ts";
+import { createSystemLogger } from "../../../lib/log/system-logger.ts";
+import { systemClock } from "../../../lib/time/system-clock.ts";
 import type { MemberConfig } from "../../../server/config.ts";
 import { maxRemovalWaitMs } from "../../../server/core/replica/membership/scale-down.ts";
 import { supportedFeatureVersions } from "../../../server/core/state/feature-version.ts";
-import type { Logger } from "../../../server/lib/logger.ts";
-import { MutableLogLevel } from "../../../server/lib/logger.ts";
-import { systemClock } from "../../../server/lib/system/system-clock.ts";
-import type { LogFormat } from "../../../server/lib/system/system-logger.ts";
-import { createSystemLogger } from "../../../server/lib/system/system-logger.ts";
 import { currentFormat } from "../../../server/lifecycle/datadir/identity.ts";
 import type { RunningMember } from "../../../server/server.ts";
 import { gitSha, productVersion } from "../../../server/version.ts";

@@ -1,6 +1,6 @@
 // A flag value with its source, and the errors found while validating settings.
 
-import { redactUrl } from "../../../sdk/internal/redact-url.ts";
+import { redactUrl } from "../../../lib/text/redact-url.ts";
 import type { Flag } from "../flag.ts";
 
 /** Sources of settings, from highest to lowest precedence. */

@@ -2,7 +2,7 @@
 // line, QUORATE_ variables, ETCD_ variables, configuration file, image defaults, built-in defaults. In etcd, by
 // contrast, a configuration file disables all other sources.
 
-import { describeStrayLineEnd, parseDurationMs, splitList } from "../../../sdk/internal/value-syntax.ts";
+import { describeStrayLineEnd, parseDurationMs, splitList } from "../../../lib/text/value-syntax.ts";
 import type { Flag } from "../flag.ts";
 import { nearestName } from "../nearest-name.ts";
 import { faultOf, isDefault, parseBoolean, parseInteger, parseSize } from "./flag-value.ts";

@@ -2,10 +2,10 @@
 
 import { type ChildProcess, fork } from "node:child_process";
 import { fileURLToPath } from "node:url";
-import type { Clock, Timer } from "../../../sdk/clock.ts";
-import { type Backoff, backoffMs } from "../../../sdk/internal/backoff.ts";
+import type { Logger } from "../../../lib/log/logger.ts";
+import { type Backoff, backoffMs } from "../../../lib/time/backoff.ts";
+import type { Clock, Timer } from "../../../lib/time/clock.ts";
 import type { MemberConfig } from "../../../server/config.ts";
-import type { Logger } from "../../../server/lib/logger.ts";
 import { caFileOf, leafFileOf } from "../../../server/pki/pki-paths.ts";
 import { variablesOf } from "../client/global-flags.ts";
 import { withoutCredentials } from "../process/credentials.ts";

@@ -2,9 +2,9 @@
 // immediately. The process then re-raises the signal, so its parent sees status 143 or 130. PID 1 cannot be killed by
 // its own signals and exits with 0.
 import { isatty } from "node:tty";
-import type { Logger, MutableLogLevel } from "../../../server/lib/logger.ts";
-import { systemClock } from "../../../server/lib/system/system-clock.ts";
-import { reopenLogFiles } from "../../../server/lib/system/system-log-file.ts";
+import type { Logger, MutableLogLevel } from "../../../lib/log/logger.ts";
+import { reopenLogFiles } from "../../../lib/log/system-log-file.ts";
+import { systemClock } from "../../../lib/time/system-clock.ts";
 
 const signals = ["SIGTERM", "SIGINT"] as const;
 export type StopSignal = (typeof signals)[number];

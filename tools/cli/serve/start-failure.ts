@@ -1,13 +1,13 @@
 // Translates startup failures and fatal errors into a message and a remedy for the operator.
 
 import type { AddressInfo } from "node:net";
+import { InvariantError } from "../../../lib/assert.ts";
+import { CorruptFileError } from "../../../lib/files/checked-json.ts";
 import type { MemberConfig } from "../../../server/config.ts";
 import { CorruptStoreError } from "../../../server/core/replica/maintenance/corruption-handler.ts";
 import { CorruptRecordError } from "../../../server/core/state/errors.ts";
 import { StorageError } from "../../../server/core/storage/backend.ts";
 import { WalError } from "../../../server/core/wal/wal-error.ts";
-import { InvariantError } from "../../../server/lib/assert.ts";
-import { CorruptFileError } from "../../../server/lib/checked-json.ts";
 import { DataDirLockedError } from "../../../server/lifecycle/datadir/dir-lock.ts";
 import { recoveryAdvice, StartError } from "../../../server/lifecycle/datadir/identity.ts";
 

@@ -1,5 +1,7 @@
 // Arguments, flags and error advice shared by the `service` commands.
 
+import { isObject } from "../../../lib/text/json-fields.ts";
+import { shellQuote } from "../../../lib/text/shell-quote.ts";
 import {
   advertisedAddress,
   checkEnvoySettings,
@@ -7,11 +9,9 @@ import {
   checkedService,
   parseJson,
   type RegisterOptions,
-} from "../../../recipes/internal.ts";
+} from "../../../recipes/for-tools.ts";
 import { QuorateError } from "../../../sdk/index.ts";
-import { isObject } from "../../../sdk/internal/json-fields.ts";
 import { parseServicePrefix } from "../../../sdk/internal/service-prefix.ts";
-import { shellQuote } from "../../../sdk/internal/shell-quote.ts";
 import { badArguments, CommandError } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";
 import { flag } from "../flag.ts";

@@ -7,7 +7,7 @@ import {
   needsRunOn,
   type PersistentCheck,
   toPersistentCheck,
-} from "../../../recipes/internal.ts";
+} from "../../../recipes/for-tools.ts";
 import { badArguments } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";
 import type { FlagValues } from "../client/flag-values.ts";

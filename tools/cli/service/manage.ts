@@ -1,13 +1,13 @@
 // `service drain|resume|set-weight|add-persistent|delete-persistent`: the commands that operators use on instances.
 
+import { shellQuotePositional } from "../../../lib/text/shell-quote.ts";
 import {
   checkedService,
   type InstanceRequestResult,
   Registry,
   type ServiceInstance,
-} from "../../../recipes/internal.ts";
+} from "../../../recipes/for-tools.ts";
 import type { CallOptions } from "../../../sdk/index.ts";
-import { shellQuotePositional } from "../../../sdk/internal/shell-quote.ts";
 import type { Command } from "../client/command.ts";
 import { badArguments, CommandError } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";

@@ -1,5 +1,5 @@
 // The rows of `service list`.
-import type { Catalog } from "../../../recipes/internal.ts";
+import type { Catalog } from "../../../recipes/for-tools.ts";
 
 /** A service that has instances. Processes that share an address count as one. */
 export interface ServiceSummary {

@@ -1,7 +1,8 @@
 // Computes and applies the writes that return a prefix to an earlier revision. It uses only etcd's APIs.
+
+import { type ByteString, byteStringFrom } from "../../../lib/bytes/byte-string.ts";
+import { batchesOf } from "../../../lib/collections/batches.ts";
 import { bytesCodec, type Client, compare, type KeyValue, op } from "../../../sdk/index.ts";
-import { type ByteString, byteStringFrom } from "../../../server/lib/byte-string.ts";
-import { batchesOf } from "../../../server/lib/collections/batches.ts";
 import { hasCode } from "../../diagnostics/client-errors.ts";
 import { replayEvents, withOwnClient } from "../../diagnostics/deleted-keys.ts";
 import { CommandError } from "../client/command-error.ts";

@@ -7,7 +7,7 @@ import { createReadStream, createWriteStream } from "node:fs";
 import { type FileHandle, open, rm } from "node:fs/promises";
 import { createInterface } from "node:readline";
 import { pipeline } from "node:stream/promises";
-import { systemDisk } from "../../../server/lib/system/system-disk.ts";
+import { systemDisk } from "../../../lib/files/system-disk.ts";
 import { CommandError, exitStatus } from "../client/command-error.ts";
 import type { Change, Outcome } from "./changes.ts";
 

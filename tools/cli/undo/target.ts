@@ -1,9 +1,9 @@
 // Resolves the `--to` flag of `undo` to a revision.
 
+import { parseDurationMs } from "../../../lib/text/value-syntax.ts";
 import { HistoryDefinition } from "../../../proto/gen/quoratepb/history.ts";
 import { method } from "../../../sdk/call/methods.ts";
 import { QuorateError } from "../../../sdk/index.ts";
-import { parseDurationMs } from "../../../sdk/internal/value-syntax.ts";
 import { badArguments, CommandError } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";
 import { callExtension } from "../client/extension-call.ts";

@@ -9,9 +9,9 @@ import {
   type PublishResult,
   parseConfigDocument,
   type ReleaseInfo,
-} from "../../../recipes/internal.ts";
+} from "../../../recipes/for-tools.ts";
+import { isDenied } from "../../../sdk/for-recipes.ts";
 import type { Client } from "../../../sdk/index.ts";
-import { isDenied } from "../../../sdk/internal.ts";
 import { ApiError } from "../http/api-error.ts";
 import type { RequestContext, Route } from "../http/routes.ts";
 import { nonEmptyString, validate } from "../http/validate.ts";

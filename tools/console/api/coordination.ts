@@ -1,10 +1,10 @@
 // API routes for locks, elections, semaphores, queues and shards: listing holders and waiters, forced release, and
 // retrying dead letters.
 import { z } from "zod";
-import { checkLeaseNamespace, Queue } from "../../../recipes/internal.ts";
-import type { Clock } from "../../../sdk/clock.ts";
+import type { Clock } from "../../../lib/time/clock.ts";
+import { checkLeaseNamespace, Queue } from "../../../recipes/for-tools.ts";
+import { formatLeaseId } from "../../../sdk/for-recipes.ts";
 import { type Client, compare, op } from "../../../sdk/index.ts";
-import { formatLeaseId } from "../../../sdk/internal.ts";
 import { ApiError } from "../http/api-error.ts";
 import type { Route } from "../http/routes.ts";
 import { leaseIdSchema, nonEmptyString, validate } from "../http/validate.ts";

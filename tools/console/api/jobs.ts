@@ -1,7 +1,7 @@
 // API routes that show, run, pause and resume schedules and singletons.
 import { z } from "zod";
-import { JobHandle, type JobInfo, type JobOrder, maxJobResults } from "../../../recipes/internal.ts";
-import { formatLeaseId } from "../../../sdk/internal.ts";
+import { JobHandle, type JobInfo, type JobOrder, maxJobResults } from "../../../recipes/for-tools.ts";
+import { formatLeaseId } from "../../../sdk/for-recipes.ts";
 import { errorText, rivalPatterns } from "../../diagnostics/doctor/jobs.ts";
 import { ApiError } from "../http/api-error.ts";
 import type { Route } from "../http/routes.ts";

@@ -1,7 +1,7 @@
 // API routes for browsing, searching, watching and editing keys.
 
 import { z } from "zod";
-import { type ByteString, bytesOf } from "../../../server/lib/byte-string.ts";
+import { type ByteString, bytesOf } from "../../../lib/bytes/byte-string.ts";
 import { ignoreCodes } from "../../diagnostics/client-errors.ts";
 import { readHistory } from "../../diagnostics/index.ts";
 import { ApiError, toApiError } from "../http/api-error.ts";

@@ -1,9 +1,9 @@
 // API routes for listing, inspecting and revoking leases.
 
 import { z } from "zod";
-import { checkLeaseNamespace, listKeyLeases } from "../../../recipes/internal.ts";
+import { checkLeaseNamespace, listKeyLeases } from "../../../recipes/for-tools.ts";
+import { formatLeaseId, ignoreDenial, isDenied } from "../../../sdk/for-recipes.ts";
 import { type Client, QuorateError } from "../../../sdk/index.ts";
-import { formatLeaseId, ignoreDenial, isDenied } from "../../../sdk/internal.ts";
 import { ApiError } from "../http/api-error.ts";
 import type { RequestContext, Route } from "../http/routes.ts";
 import { leaseIdSchema, validate } from "../http/validate.ts";

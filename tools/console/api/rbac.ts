@@ -1,8 +1,8 @@
 // API routes for user, role and permission management.
 
 import { z } from "zod";
+import { bytesOf } from "../../../lib/bytes/byte-string.ts";
 import type { Client } from "../../../sdk/index.ts";
-import { bytesOf } from "../../../server/lib/byte-string.ts";
 import { ignoreCodes } from "../../diagnostics/client-errors.ts";
 import { ApiError } from "../http/api-error.ts";
 import type { Route } from "../http/routes.ts";

@@ -1,12 +1,12 @@
 // API routes that stream the service list and the instances of a service, and that drain and resume instances.
 
 import { z } from "zod";
-import type { LeasedInstance, ServiceEndpoint } from "../../../recipes/internal.ts";
-import type { Clock } from "../../../sdk/clock.ts";
+import { fieldsOf } from "../../../lib/text/json-fields.ts";
+import type { Clock } from "../../../lib/time/clock.ts";
+import { sleep } from "../../../lib/time/sleep.ts";
+import type { LeasedInstance, ServiceEndpoint } from "../../../recipes/for-tools.ts";
+import { formatLeaseId, isDenied } from "../../../sdk/for-recipes.ts";
 import type { Client } from "../../../sdk/index.ts";
-import { fieldsOf } from "../../../sdk/internal/json-fields.ts";
-import { formatLeaseId, isDenied } from "../../../sdk/internal.ts";
-import { sleep } from "../../../server/lib/sleep.ts";
 import { ApiError } from "../http/api-error.ts";
 import type { RequestContext, Route } from "../http/routes.ts";
 import { validate } from "../http/validate.ts";

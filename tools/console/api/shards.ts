@@ -1,7 +1,7 @@
 // API route that lists the shards of one name. Each request reads the keys with the user's permissions.
 import { z } from "zod";
-import { parseHolder, shardStatusOf, watchShards } from "../../../recipes/internal.ts";
-import { formatLeaseId } from "../../../sdk/internal.ts";
+import { parseHolder, shardStatusOf, watchShards } from "../../../recipes/for-tools.ts";
+import { formatLeaseId } from "../../../sdk/for-recipes.ts";
 import type { Route } from "../http/routes.ts";
 import { validate } from "../http/validate.ts";
 import type { ShardList, ShardRow } from "../shared/coordination.ts";

@@ -1,7 +1,7 @@
 // API routes for exporting and importing keys.
 
 import { z } from "zod";
-import { type RecipeKind, recipeTable } from "../../../recipes/internal.ts";
+import { type RecipeKind, recipeTable } from "../../../recipes/for-tools.ts";
 import { ApiError } from "../http/api-error.ts";
 import type { RequestContext, Route } from "../http/routes.ts";
 import { revisionSchema, validate } from "../http/validate.ts";

@@ -1,11 +1,11 @@
 // Polls member status and metrics at a fixed interval, regardless of how many browsers are connected. Polling starts
 // with the first request and continues for a while after the last one, so a reopened page has recent history.
 
-import type { Clock } from "../../../sdk/clock.ts";
+import type { Logger } from "../../../lib/log/logger.ts";
+import type { Clock } from "../../../lib/time/clock.ts";
+import { sleep } from "../../../lib/time/sleep.ts";
+import type { TlsSource } from "../../../sdk/for-recipes.ts";
 import { type Client, QuorateError } from "../../../sdk/index.ts";
-import type { TlsSource } from "../../../sdk/internal.ts";
-import type { Logger } from "../../../server/lib/logger.ts";
-import { sleep } from "../../../server/lib/sleep.ts";
 import type { MemberReport } from "../../diagnostics/index.ts";
 import {
   type ClusterReport,

@@ -1,6 +1,7 @@
 // Errors of the console API: an HTTP status, a machine-readable code and a message.
+
+import { CodedError } from "../../../lib/coded-error.ts";
 import { type ErrorCode, QuorateError } from "../../../sdk/index.ts";
-import { CodedError } from "../../../server/lib/coded-error.ts";
 
 const statuses = {
   LOGIN_REQUIRED: 401,

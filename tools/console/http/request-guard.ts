@@ -2,7 +2,7 @@
 // name that resolves to 127.0.0.1 makes them same-origin. Every request must therefore have an allowed Host header, and
 // API requests must carry a custom header that cross-origin pages cannot send.
 import type { IncomingMessage } from "node:http";
-import { checkedRequestOf, hostNameOf, isCrossOrigin, isOwnHost } from "../../../server/lib/foreign-requests.ts";
+import { checkedRequestOf, hostNameOf, isCrossOrigin, isOwnHost } from "../../../lib/net/foreign-requests.ts";
 
 /**
  * Sent with every API request. A cross-origin request with this header needs a CORS preflight, which the console

@@ -1,6 +1,6 @@
 // The types of the route table in api/.
 
-import type { Clock } from "../../../sdk/clock.ts";
+import type { Clock } from "../../../lib/time/clock.ts";
 import type { Client } from "../../../sdk/index.ts";
 import type { HealthMonitor } from "../health/health-monitor.ts";
 

@@ -1,6 +1,7 @@
 // Writes and deletes with optimistic concurrency control: each one is conditional on the revision that the user saw.
+
+import { type ByteString, bytesOf } from "../../../lib/bytes/byte-string.ts";
 import { bytesCodec, type Client, compare, op } from "../../../sdk/index.ts";
-import { type ByteString, bytesOf } from "../../../server/lib/byte-string.ts";
 import { ApiError } from "../http/api-error.ts";
 import type { Conflict, DeleteBatchResponse } from "../shared/keys.ts";
 import { after, type KeySpan, rangeOf, readKeys } from "./key-span.ts";

@@ -1,9 +1,9 @@
 // Streams watch events to the UI. Under heavy write load, older events are dropped and the newest are kept.
 
-import type { Clock } from "../../../sdk/clock.ts";
+import { type ByteString, byteStringFrom } from "../../../lib/bytes/byte-string.ts";
+import type { Clock } from "../../../lib/time/clock.ts";
+import { sleep } from "../../../lib/time/sleep.ts";
 import { bytesCodec, type Client, type Watch, type WatchEvent } from "../../../sdk/index.ts";
-import { type ByteString, byteStringFrom } from "../../../server/lib/byte-string.ts";
-import { sleep } from "../../../server/lib/sleep.ts";
 import { storedValue } from "../../diagnostics/index.ts";
 import type { KeyChange, WatchUpdate } from "../shared/keys.ts";
 import { named } from "./key-id.ts";

@@ -1,8 +1,9 @@
 // Lists the direct children of a prefix without reading the keys below them: after each child, the scan seeks past its
 // subtree. The server counts keys up to the end of the range on every Range request, which is slow with a million keys
 // remaining. A large remainder is therefore split into subranges, and only the non-empty ones are read.
+
+import { type ByteString, endOfPrefix } from "../../../lib/bytes/byte-string.ts";
 import { type Client, op } from "../../../sdk/index.ts";
-import { type ByteString, endOfPrefix } from "../../../server/lib/byte-string.ts";
 import { after, type KeySpan, rangeOf, readKeys, spanOf } from "./key-span.ts";
 
 export interface Children {

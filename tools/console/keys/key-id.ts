@@ -2,8 +2,8 @@
 // only.
 
 import { isUtf8 } from "node:buffer";
-import { asBuffer, type ByteString, byteStringFrom, bytesOf } from "../../../server/lib/byte-string.ts";
-import { fromBytes } from "../../../server/lib/lossless-utf8.ts";
+import { asBuffer, type ByteString, byteStringFrom, bytesOf } from "../../../lib/bytes/byte-string.ts";
+import { fromBytes } from "../../../lib/text/lossless-utf8.ts";
 import type { KeyId, NamedKey } from "../shared/keys.ts";
 
 const base64Prefix = "base64url:";

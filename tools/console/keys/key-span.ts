@@ -1,9 +1,9 @@
 // Key ranges, and a raw Range call that returns the total key count, which the SDK's list methods omit.
 
+import { type ByteString, byteStringFrom, bytesOf, endOfPrefix } from "../../../lib/bytes/byte-string.ts";
 import { RangeRequest } from "../../../proto/gen/etcdserverpb/rpc.ts";
+import { rpcMethods } from "../../../sdk/for-recipes.ts";
 import type { Client, KeyRange } from "../../../sdk/index.ts";
-import { rpcMethods } from "../../../sdk/internal.ts";
-import { type ByteString, byteStringFrom, bytesOf, endOfPrefix } from "../../../server/lib/byte-string.ts";
 
 export interface KeySpan {
   readonly from: ByteString;

@@ -1,8 +1,8 @@
 // Keeps the key browser from changing the records of recipes as if they were plain keys.
 
-import { describeRecipe, identifyRecord, type RecordMatch, recipeTable } from "../../../recipes/internal.ts";
+import { asBuffer, type ByteString, bytesOf } from "../../../lib/bytes/byte-string.ts";
+import { describeRecipe, identifyRecord, type RecordMatch, recipeTable } from "../../../recipes/for-tools.ts";
 import { bytesCodec, type Client } from "../../../sdk/index.ts";
-import { asBuffer, type ByteString, bytesOf } from "../../../server/lib/byte-string.ts";
 import { ApiError } from "../http/api-error.ts";
 import type { RecordOwner } from "../shared/keys.ts";
 import { keyName } from "./key-id.ts";

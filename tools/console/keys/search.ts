@@ -1,6 +1,7 @@
 // Substring search over key names. Streams matches and progress while it scans.
+
+import type { ByteString } from "../../../lib/bytes/byte-string.ts";
 import type { Client } from "../../../sdk/index.ts";
-import type { ByteString } from "../../../server/lib/byte-string.ts";
 import type { NamedKey, SearchUpdate } from "../shared/keys.ts";
 import { named } from "./key-id.ts";
 import { after, type KeySpan, readKeys } from "./key-span.ts";

@@ -1,8 +1,8 @@
 // Checks whether a new configuration would share its top-level prefix with plain keys. An application that reads that
 // prefix would also receive the records of the releases. Only the user knows whether there is one.
-import { ConfigReleases } from "../../../recipes/internal.ts";
+import { ConfigReleases } from "../../../recipes/for-tools.ts";
+import { isDenied } from "../../../sdk/for-recipes.ts";
 import type { Client } from "../../../sdk/index.ts";
-import { isDenied } from "../../../sdk/internal.ts";
 import type { SharedPrefix } from "../shared/configs.ts";
 
 /** Each one costs two requests. */

@@ -1,9 +1,9 @@
 // Reads a key with its metadata and remaining lease TTL.
 
-import { identifyRecord } from "../../../recipes/internal.ts";
+import { type ByteString, byteStringFrom, bytesOf } from "../../../lib/bytes/byte-string.ts";
+import { identifyRecord } from "../../../recipes/for-tools.ts";
+import { formatLeaseId } from "../../../sdk/for-recipes.ts";
 import { bytesCodec, type Client, type KeyValue } from "../../../sdk/index.ts";
-import { formatLeaseId } from "../../../sdk/internal.ts";
-import { type ByteString, byteStringFrom, bytesOf } from "../../../server/lib/byte-string.ts";
 import { ignoreCodes } from "../../diagnostics/client-errors.ts";
 import { storedValue } from "../../diagnostics/index.ts";
 import type { StoredKey } from "../shared/keys.ts";

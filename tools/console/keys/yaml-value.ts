@@ -1,5 +1,5 @@
 // Converts YAML values to JSON for the UI's tree view.
-import { parseYaml, visit } from "../../../recipes/internal.ts";
+import { parseYaml, visit } from "../../../recipes/for-tools.ts";
 
 /** Parsing blocks the event loop and can take quadratic time, so the input size is limited. */
 export const maxYamlLength = 16 * 1024;

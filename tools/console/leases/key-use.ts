@@ -1,6 +1,7 @@
 // Infers the purpose of a leased key from its layout and its value, for display only.
-import { classifyKey, type RegistryScope, serviceOf, useOfValue } from "../../../recipes/internal.ts";
-import { type JsonFields, parseFields } from "../../../sdk/internal/json-fields.ts";
+
+import { type JsonFields, parseFields } from "../../../lib/text/json-fields.ts";
+import { classifyKey, type RegistryScope, serviceOf, useOfValue } from "../../../recipes/for-tools.ts";
 import { keyName, textToKey } from "../keys/key-id.ts";
 import type { LeasedKey } from "../shared/leases.ts";
 

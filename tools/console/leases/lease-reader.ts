@@ -1,10 +1,10 @@
 // Reads leases for pages that poll. Each lease costs an RPC, so responses are cached briefly, shared between requests
 // of the same client, and fetched with bounded concurrency.
 
-import { readLease, type VisibleLease } from "../../../recipes/internal.ts";
-import type { Clock } from "../../../sdk/clock.ts";
+import type { Clock } from "../../../lib/time/clock.ts";
+import { readLease, type VisibleLease } from "../../../recipes/for-tools.ts";
+import { formatLeaseId } from "../../../sdk/for-recipes.ts";
 import { bytesCodec, type Client } from "../../../sdk/index.ts";
-import { formatLeaseId } from "../../../sdk/internal.ts";
 import type { LeasedKey, LeaseView } from "../shared/leases.ts";
 import { useOf } from "./key-use.ts";
 

@@ -1,6 +1,6 @@
 // Accumulates the names of changed services until a consumer takes them.
-import type { Clock } from "../../../sdk/clock.ts";
-import { raceTimeout } from "../../../server/lib/sleep.ts";
+import type { Clock } from "../../../lib/time/clock.ts";
+import { raceTimeout } from "../../../lib/time/sleep.ts";
 
 export class ChangeSet {
   #names = new Set<string>();

@@ -1,6 +1,7 @@
 // Finds the services that do not follow their configuration, among those that a user can read.
+
+import { isDenied } from "../../../sdk/for-recipes.ts";
 import type { CallOptions } from "../../../sdk/index.ts";
-import { isDenied } from "../../../sdk/internal.ts";
 import { checkServiceConfigs, type Finding } from "../../diagnostics/index.ts";
 import type { RequestContext } from "../http/routes.ts";
 import { readablePrefixes } from "../rbac/readable-roots.ts";

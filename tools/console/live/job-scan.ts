@@ -1,7 +1,7 @@
 // Lists the schedules and singletons that a user can read.
-import { JobHandle, type JobInfo, listJobs } from "../../../recipes/internal.ts";
+import { JobHandle, type JobInfo, listJobs } from "../../../recipes/for-tools.ts";
+import { isDenied } from "../../../sdk/for-recipes.ts";
 import type { Client } from "../../../sdk/index.ts";
-import { isDenied } from "../../../sdk/internal.ts";
 import { ignoreCodes } from "../../diagnostics/client-errors.ts";
 import { hasRange, keyText, prefixesOf, readableRoots } from "../rbac/readable-roots.ts";
 

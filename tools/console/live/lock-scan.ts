@@ -8,9 +8,9 @@ import {
   readLeases,
   readLock,
   readServices,
-} from "../../../recipes/internal.ts";
+} from "../../../recipes/for-tools.ts";
+import { isDenied, type LeaseInfo } from "../../../sdk/for-recipes.ts";
 import type { Client } from "../../../sdk/index.ts";
-import { isDenied, type LeaseInfo } from "../../../sdk/internal.ts";
 import { ApiError } from "../http/api-error.ts";
 import { readablePrefixes } from "../rbac/readable-roots.ts";
 

@@ -1,6 +1,6 @@
 // Caches lock scans and compares consecutive ones to derive acquisition times and previous holders.
 
-import type { Clock } from "../../../sdk/clock.ts";
+import type { Clock } from "../../../lib/time/clock.ts";
 import type { Client } from "../../../sdk/index.ts";
 import { type JobScan, scanJobs } from "./job-scan.ts";
 import { type Contender, type LockScan, type LockState, scanLocks, scanName } from "./lock-scan.ts";

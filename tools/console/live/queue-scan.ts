@@ -1,8 +1,8 @@
 // Lists queues with their item counts, and the sets of shards that the same scan finds.
 
-import { maxScannedNames, NameScan, Queue, shardKey } from "../../../recipes/internal.ts";
+import { maxScannedNames, NameScan, Queue, shardKey } from "../../../recipes/for-tools.ts";
+import { ignoreDenial, isDenied } from "../../../sdk/for-recipes.ts";
 import type { Client } from "../../../sdk/index.ts";
-import { ignoreDenial, isDenied } from "../../../sdk/internal.ts";
 import { ignoreCodes } from "../../diagnostics/client-errors.ts";
 import { hasRange, prefixesOf, readableRoots } from "../rbac/readable-roots.ts";
 import type { QueueRow, ShardsRow } from "../shared/coordination.ts";

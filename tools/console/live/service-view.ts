@@ -1,6 +1,7 @@
 // A live view of the service catalog, plus history that the store does not record: the time of each change and recently
 // removed instances.
 
+import type { Clock } from "../../../lib/time/clock.ts";
 import {
   type Catalog,
   type CatalogChange,
@@ -10,10 +11,9 @@ import {
   type LeasedInstance,
   Registry,
   type ServiceInstance,
-} from "../../../recipes/internal.ts";
-import type { Clock } from "../../../sdk/clock.ts";
+} from "../../../recipes/for-tools.ts";
+import { isDenied } from "../../../sdk/for-recipes.ts";
 import type { Client } from "../../../sdk/index.ts";
-import { isDenied } from "../../../sdk/internal.ts";
 import { toApiError } from "../http/api-error.ts";
 import type { Departure } from "../shared/services.ts";
 import { ChangeSet } from "./change-set.ts";

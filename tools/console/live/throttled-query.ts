@@ -1,6 +1,6 @@
 // Shares the result of an expensive query between callers. The result is cached for at least ten times the query's
 // duration, which bounds the load that the console puts on the cluster.
-import type { Clock } from "../../../sdk/clock.ts";
+import type { Clock } from "../../../lib/time/clock.ts";
 
 const freshMs = 1_500;
 const cacheFactor = 10;

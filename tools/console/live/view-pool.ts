@@ -1,7 +1,7 @@
 // A reference-counted pool of views, keyed by client so that a view is shared only by requests with the same
 // permissions. An unused view stays open for a while, so a user who returns can see what changed.
 
-import type { Clock, Timer } from "../../../sdk/clock.ts";
+import type { Clock, Timer } from "../../../lib/time/clock.ts";
 import type { Client } from "../../../sdk/index.ts";
 import { ApiError } from "../http/api-error.ts";
 

@@ -1,7 +1,8 @@
 // Lists users and roles. A non-root user gets only their own user record and roles.
+
+import { mapConcurrently } from "../../../lib/async/map-concurrently.ts";
+import { type ByteString, byteStringFrom, endOfPrefix } from "../../../lib/bytes/byte-string.ts";
 import type { Client, RolePermission } from "../../../sdk/index.ts";
-import { mapConcurrently } from "../../../sdk/internal/map-concurrently.ts";
-import { type ByteString, byteStringFrom, endOfPrefix } from "../../../server/lib/byte-string.ts";
 import { toApiError } from "../http/api-error.ts";
 import { named } from "../keys/key-id.ts";
 import type { Permission, RbacState, Role, User } from "../shared/rbac.ts";

@@ -1,7 +1,8 @@
 // Computes the keys that a non-root user can read. etcd lets every user query their own user record and roles.
+
+import type { ByteString } from "../../../lib/bytes/byte-string.ts";
+import { byteStringFrom, bytesOf } from "../../../lib/bytes/byte-string.ts";
 import type { Client } from "../../../sdk/index.ts";
-import type { ByteString } from "../../../server/lib/byte-string.ts";
-import { byteStringFrom, bytesOf } from "../../../server/lib/byte-string.ts";
 import { keyOf } from "../keys/key-id.ts";
 import { after, intersect, type KeySpan, spanOf } from "../keys/key-span.ts";
 import type { Permission } from "../shared/rbac.ts";

@@ -1,9 +1,9 @@
 // Compares the entries of an import with the stored keys.
 
-import { matchRecord, type RecordMatch } from "../../../recipes/internal.ts";
+import { asBuffer, bytesOf } from "../../../lib/bytes/byte-string.ts";
+import { matchRecord, type RecordMatch } from "../../../recipes/for-tools.ts";
+import { readFittingPage } from "../../../sdk/for-recipes.ts";
 import { bytesCodec, type CallOptions, type Client, compare, type KeyValue, op } from "../../../sdk/index.ts";
-import { readFittingPage } from "../../../sdk/internal.ts";
-import { asBuffer, bytesOf } from "../../../server/lib/byte-string.ts";
 import type { ImportKind } from "../shared/transfer.ts";
 import type { Entry } from "./entry.ts";
 

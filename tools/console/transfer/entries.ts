@@ -1,9 +1,9 @@
 // The export file format: one JSON line or YAML list item per key. Binary data is stored in `keyBase64` and
 // `valueBase64`.
 
-import { describeYamlMistake, formatYaml, isSeq, lineAt, parseYaml, visit } from "../../../recipes/internal.ts";
-import { isObject, type JsonFields } from "../../../sdk/internal/json-fields.ts";
-import { byteStringFrom, bytesOf } from "../../../server/lib/byte-string.ts";
+import { byteStringFrom, bytesOf } from "../../../lib/bytes/byte-string.ts";
+import { isObject, type JsonFields } from "../../../lib/text/json-fields.ts";
+import { describeYamlMistake, formatYaml, isSeq, lineAt, parseYaml, visit } from "../../../recipes/for-tools.ts";
 import { storedValue } from "../../diagnostics/index.ts";
 import type { TransferFormat } from "../shared/transfer.ts";
 import {

@@ -1,8 +1,8 @@
 // A key of an export file, and the checks that all formats share.
 
-import { describeDuplicateKey, describeJsonError } from "../../../recipes/internal.ts";
-import { isObject, type JsonFields, parseLimitedJson } from "../../../sdk/internal/json-fields.ts";
-import type { ByteString } from "../../../server/lib/byte-string.ts";
+import type { ByteString } from "../../../lib/bytes/byte-string.ts";
+import { isObject, type JsonFields, parseLimitedJson } from "../../../lib/text/json-fields.ts";
+import { describeDuplicateKey, describeJsonError } from "../../../recipes/for-tools.ts";
 import { keyName } from "../keys/key-id.ts";
 
 export interface Entry {

@@ -1,7 +1,7 @@
 // Exports all keys under a prefix at a single revision.
 
+import { type ByteString, byteStringFrom } from "../../../lib/bytes/byte-string.ts";
 import { bytesCodec, type CallOptions, type Client } from "../../../sdk/index.ts";
-import { type ByteString, byteStringFrom } from "../../../server/lib/byte-string.ts";
 import { rangeOf, spanOf } from "../keys/key-span.ts";
 import type { TransferFormat } from "../shared/transfer.ts";
 import { writeEnd, writeEntry } from "./entries.ts";

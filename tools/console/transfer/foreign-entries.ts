@@ -1,7 +1,7 @@
 // Reads the output of `consul kv export`, of Consul's `GET /v1/kv/PREFIX?recurse`, and of `etcdctl get -w json`.
 
-import { fieldsOf } from "../../../sdk/internal/json-fields.ts";
-import { byteStringFrom } from "../../../server/lib/byte-string.ts";
+import { byteStringFrom } from "../../../lib/bytes/byte-string.ts";
+import { fieldsOf } from "../../../lib/text/json-fields.ts";
 import { base64Field, type Entry, InvalidFileError, knownFields, readAt, textField } from "./entry.ts";
 
 export interface ForeignEntries {

@@ -1,6 +1,6 @@
 // Reads and checks a whole import file, in any of the formats.
 
-import { fieldsOf, isObject } from "../../../sdk/internal/json-fields.ts";
+import { fieldsOf, isObject } from "../../../lib/text/json-fields.ts";
 import type { TransferFormat } from "../shared/transfer.ts";
 import { readEntries, writeEnd } from "./entries.ts";
 import { checkKeys, type Entry, InvalidFileError, readJson } from "./entry.ts";

@@ -1,9 +1,10 @@
 // Imports keys in small transactions so that other clients are not blocked. Each transaction is conditional on its keys
 // being unchanged since the preview.
-import type { RecordMatch } from "../../../recipes/internal.ts";
+
+import { byteStringFrom, bytesOf } from "../../../lib/bytes/byte-string.ts";
+import { batchesOf } from "../../../lib/collections/batches.ts";
+import type { RecordMatch } from "../../../recipes/for-tools.ts";
 import { bytesCodec, type Client, type Compare, compare, op } from "../../../sdk/index.ts";
-import { byteStringFrom, bytesOf } from "../../../server/lib/byte-string.ts";
-import { batchesOf } from "../../../server/lib/collections/batches.ts";
 import { keyName, named } from "../keys/key-id.ts";
 import {
   addTally,

@@ -1,6 +1,7 @@
 // Decides whether an import may write the records of recipes. It creates a record only if the recipe's stored records are
 // all in the file, with the same values. So it fills an empty place or resumes, and never mixes two states of a recipe.
 
+import { batchesOf } from "../../../lib/collections/batches.ts";
 import {
   confirmRecipe,
   countRecords,
@@ -8,9 +9,8 @@ import {
   type RecipeRef,
   type RecordMatch,
   recipeTable,
-} from "../../../recipes/internal.ts";
+} from "../../../recipes/for-tools.ts";
 import type { CallOptions, Client } from "../../../sdk/index.ts";
-import { batchesOf } from "../../../server/lib/collections/batches.ts";
 import type { Obstacle, RecordTally, RecordVerdict } from "../shared/transfer.ts";
 
 export type Tally = RecordTally & RecipeRef;

@@ -1,6 +1,6 @@
 // Builds the commands that findings suggest. They must work unchanged on the cluster as it is, so they have no
 // placeholders and avoid members that cannot serve them. The CLI adds the connection flags.
-import { shellQuote } from "../../../sdk/internal/shell-quote.ts";
+import { shellQuote } from "../../../lib/text/shell-quote.ts";
 import type { ClusterReport, MemberReport } from "../cluster-report.ts";
 import { isRunning, nameOf } from "./check-context.ts";
 

@@ -1,7 +1,7 @@
 // The input of the health checks. Each check is a pure function from this context to findings, so tests can use
 // synthetic contexts.
 
-import { dialsOwnMachine } from "../../../sdk/internal/loopback.ts";
+import { dialsOwnMachine } from "../../../lib/net/loopback.ts";
 import type { ClusterReport, MemberReport } from "../cluster-report.ts";
 import type { Failure } from "../port.ts";
 import { isTlsFailure, targetOf } from "../port.ts";

@@ -1,7 +1,7 @@
 // Reports a schedule or singleton that fails, makes no progress or is paused, or whose instances disagree.
 
-import type { JobInfo, JobResult, StoredJob } from "../../../recipes/internal.ts";
-import { shellQuotePositional } from "../../../sdk/internal/shell-quote.ts";
+import { shellQuotePositional } from "../../../lib/text/shell-quote.ts";
+import type { JobInfo, JobResult, StoredJob } from "../../../recipes/for-tools.ts";
 import { describeHolder } from "../explain/explanation.ts";
 import { type Finding, finding } from "../finding.ts";
 

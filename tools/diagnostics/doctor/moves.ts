@@ -1,5 +1,5 @@
 // Checks for members that run at another address than the member list has, so that their peers cannot connect to them.
-import { shellQuote } from "../../../sdk/internal/shell-quote.ts";
+import { shellQuote } from "../../../lib/text/shell-quote.ts";
 import type { ClusterReport } from "../cluster-report.ts";
 import { type Finding, finding } from "../finding.ts";
 import { clusterCommand } from "./advice.ts";

@@ -1,5 +1,5 @@
 // Checks the connections between members, and the URLs that they advertise.
-import { shellQuote } from "../../../sdk/internal/shell-quote.ts";
+import { shellQuote } from "../../../lib/text/shell-quote.ts";
 import type { MemberReport } from "../cluster-report.ts";
 import { type Finding, finding } from "../finding.ts";
 import { clusterCommand } from "./advice.ts";

@@ -1,5 +1,5 @@
 // Checks the usage of prefix quotas.
-import { shellQuotePositional } from "../../../sdk/internal/shell-quote.ts";
+import { shellQuotePositional } from "../../../lib/text/shell-quote.ts";
 import { type Finding, finding } from "../finding.ts";
 import { clusterCommand } from "./advice.ts";
 import type { CheckContext } from "./check-context.ts";

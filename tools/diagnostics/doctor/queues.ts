@@ -1,7 +1,7 @@
 // Finds the items of a queue that make no progress.
 
-import { longWaitMs, type QueueClaim, type QueueState, readQueueState } from "../../../recipes/internal.ts";
-import { shellQuotePositional } from "../../../sdk/internal/shell-quote.ts";
+import { shellQuotePositional } from "../../../lib/text/shell-quote.ts";
+import { longWaitMs, type QueueClaim, type QueueState, readQueueState } from "../../../recipes/for-tools.ts";
 import { readAttributions } from "../attribution.ts";
 import { hasCode } from "../client-errors.ts";
 import { describeHolder, type ExplainContext } from "../explain/explanation.ts";

@@ -1,7 +1,7 @@
 // Checks that the tasks of a set of shards run. Shards without an owner are left out: a move or a stopped application has them too.
 
-import { shardStatusOf, watchShards } from "../../../recipes/internal.ts";
-import { shellQuotePositional } from "../../../sdk/internal/shell-quote.ts";
+import { shellQuotePositional } from "../../../lib/text/shell-quote.ts";
+import { shardStatusOf, watchShards } from "../../../recipes/for-tools.ts";
 import type { ExplainContext } from "../explain/explanation.ts";
 import { type Finding, finding } from "../finding.ts";
 

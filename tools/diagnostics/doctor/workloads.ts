@@ -1,7 +1,7 @@
 // Checks that the applications' queues, jobs and shards make progress, and that their services accept their configuration.
 // Unlike the other checks, these read keys.
 
-import { findRecordedJobs, maxScannedNames, NameScan, reasonOf } from "../../../recipes/internal.ts";
+import { findRecordedJobs, maxScannedNames, NameScan, reasonOf } from "../../../recipes/for-tools.ts";
 import type { Client } from "../../../sdk/index.ts";
 import type { ReportOptions } from "../cluster-report.ts";
 import { checkServiceConfigs } from "../config-reports.ts";

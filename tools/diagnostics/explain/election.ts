@@ -1,5 +1,5 @@
 // Explains an election: its leader, candidates and previous leaders. Singletons and schedules are elections too.
-import { isElected, type LockEntry, readServices } from "../../../recipes/internal.ts";
+import { isElected, type LockEntry, readServices } from "../../../recipes/for-tools.ts";
 import { finding } from "../finding.ts";
 import {
   type ExplainContext,

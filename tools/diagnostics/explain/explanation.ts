@@ -1,7 +1,7 @@
 // Types and helpers shared by all explainers.
-import type { HolderInfo } from "../../../recipes/internal.ts";
+import type { HolderInfo } from "../../../recipes/for-tools.ts";
+import { formatLeaseId } from "../../../sdk/for-recipes.ts";
 import type { Client } from "../../../sdk/index.ts";
-import { formatLeaseId } from "../../../sdk/internal.ts";
 import { type Departures, readDepartures } from "../deleted-keys.ts";
 import { type Finding, finding } from "../finding.ts";
 

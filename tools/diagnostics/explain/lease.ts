@@ -1,7 +1,7 @@
 // Explains a lease: its remaining TTL and attached keys.
 
-import { identify, readLease } from "../../../recipes/internal.ts";
-import { formatLeaseId } from "../../../sdk/internal.ts";
+import { identify, readLease } from "../../../recipes/for-tools.ts";
+import { formatLeaseId } from "../../../sdk/for-recipes.ts";
 import { finding } from "../finding.ts";
 import { type ExplainContext, type Explanation, maxListed } from "./explanation.ts";
 import { commandFor } from "./names.ts";

@@ -1,6 +1,7 @@
 // Explains a mutex, read-write lock or semaphore.
-import { isElected, type KeyWithLease, type LockLine } from "../../../recipes/internal.ts";
-import { shellQuotePositional } from "../../../sdk/internal/shell-quote.ts";
+
+import { shellQuotePositional } from "../../../lib/text/shell-quote.ts";
+import { isElected, type KeyWithLease, type LockLine } from "../../../recipes/for-tools.ts";
 import { type Finding, finding } from "../finding.ts";
 import {
   type ExplainContext,

@@ -1,10 +1,10 @@
 // Suggests similar names for a name that does not exist.
 
-import { type Guess, guessFromKey, type Known, listKeyLeases, resolveKind } from "../../../recipes/internal.ts";
+import { editDistance } from "../../../lib/text/edit-distance.ts";
+import { shellQuotePositional } from "../../../lib/text/shell-quote.ts";
+import { type Guess, guessFromKey, type Known, listKeyLeases, resolveKind } from "../../../recipes/for-tools.ts";
+import { ignoreDenial } from "../../../sdk/for-recipes.ts";
 import type { KeyRange } from "../../../sdk/index.ts";
-import { shellQuotePositional } from "../../../sdk/internal/shell-quote.ts";
-import { ignoreDenial } from "../../../sdk/internal.ts";
-import { editDistance } from "../../../server/lib/edit-distance.ts";
 import { type Finding, finding } from "../finding.ts";
 import type { ExplainContext, Kind } from "./explanation.ts";
 

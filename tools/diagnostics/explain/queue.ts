@@ -1,7 +1,7 @@
 // Explains a work queue: item counts, active consumers and dead letters.
 
-import { Queue, readQueueState } from "../../../recipes/internal.ts";
-import { shellQuotePositional } from "../../../sdk/internal/shell-quote.ts";
+import { shellQuotePositional } from "../../../lib/text/shell-quote.ts";
+import { Queue, readQueueState } from "../../../recipes/for-tools.ts";
 import { type Finding, finding } from "../finding.ts";
 import {
   type ExplainContext,

@@ -1,14 +1,15 @@
 // Explains a service: which instances get no traffic and why, and which recently deregistered or expired. `service show`
 // lists the instances.
+
+import { shellQuotePositional } from "../../../lib/text/shell-quote.ts";
 import {
   inspectLeasedInstances,
   instancePrefix,
   isInstanceOf,
   type LeasedInstance,
   readEndpoint,
-} from "../../../recipes/internal.ts";
-import { shellQuotePositional } from "../../../sdk/internal/shell-quote.ts";
-import { formatLeaseId } from "../../../sdk/internal.ts";
+} from "../../../recipes/for-tools.ts";
+import { formatLeaseId } from "../../../sdk/for-recipes.ts";
 import { checkServiceConfig } from "../config-reports.ts";
 import { type Finding, finding } from "../finding.ts";
 import { type ExplainContext, type Explanation, maxListed, type Participant, readPast } from "./explanation.ts";

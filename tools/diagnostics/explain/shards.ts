@@ -8,8 +8,8 @@ import {
   type ShardState,
   shardKey,
   watchShards,
-} from "../../../recipes/internal.ts";
-import { formatLeaseId } from "../../../sdk/internal.ts";
+} from "../../../recipes/for-tools.ts";
+import { formatLeaseId } from "../../../sdk/for-recipes.ts";
 import { type Finding, finding } from "../finding.ts";
 import { describeHolder, type ExplainContext, type Explanation, maxListed, participantOf } from "./explanation.ts";
 

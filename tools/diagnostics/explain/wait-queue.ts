@@ -1,5 +1,5 @@
 // The present and former contenders of a name, for the explanations of locks and elections.
-import { type FormerEntry, formerEntries, type LockLine, type NameRead, readLock } from "../../../recipes/internal.ts";
+import { type FormerEntry, formerEntries, type LockLine, type NameRead, readLock } from "../../../recipes/for-tools.ts";
 import { type Finding, finding } from "../finding.ts";
 import { type ExplainContext, readPast } from "./explanation.ts";
 

@@ -1,6 +1,6 @@
 // Explains what xDS clients get for a service, by the rules of the xDS server.
 import { isIP } from "node:net";
-import { envoyFieldsOf, formatDestination, type ServiceInstance } from "../../../recipes/internal.ts";
+import { envoyFieldsOf, formatDestination, type ServiceInstance } from "../../../recipes/for-tools.ts";
 import { type Instance, toInstance } from "../../discovery/instance.ts";
 import {
   type Backend,

@@ -1,8 +1,8 @@
 // Maps a query packet to its response. Most queries are identical except for their ID, so encoded responses are cached,
 // one for each rotation of the records, until the zone's data changes.
 import { isIPv6 } from "node:net";
-import { type ByteString, byteStringFrom } from "../../../server/lib/byte-string.ts";
-import type { Logger } from "../../../server/lib/logger.ts";
+import { type ByteString, byteStringFrom } from "../../../lib/bytes/byte-string.ts";
+import type { Logger } from "../../../lib/log/logger.ts";
 import {
   bytesOf,
   clearAuthoritative,

@@ -7,7 +7,7 @@
 //   0a000007.addr.quorate            10.0.0.7, because an SRV target must be a name
 // The datacenter name may appear between `service` and the domain.
 import { isIP, isIPv6 } from "node:net";
-import { fieldsOf } from "../../../sdk/internal/json-fields.ts";
+import { fieldsOf } from "../../../lib/text/json-fields.ts";
 import { dnsNameOf, type Instance, withCurrentWeight } from "../instance.ts";
 import { integerWeights } from "../integer-weights.ts";
 import type { RegistryView } from "../registry-view.ts";

@@ -2,10 +2,10 @@
 // `/skydns/org/example/b/a`, with values such as
 //   { "host": "10.0.0.7", "port": 8080, "priority": 10, "weight": 100, "text": "hello", "ttl": 60, "mail": false }
 import { isIP, isIPv6 } from "node:net";
-import type { Clock, Timer } from "../../../sdk/clock.ts";
+import type { Logger } from "../../../lib/log/logger.ts";
+import { parseFields } from "../../../lib/text/json-fields.ts";
+import type { Clock, Timer } from "../../../lib/time/clock.ts";
 import { AuthError, bytesCodec, type Client, type Collection } from "../../../sdk/index.ts";
-import { parseFields } from "../../../sdk/internal/json-fields.ts";
-import type { Logger } from "../../../server/lib/logger.ts";
 import { canonical } from "./address-names.ts";
 import {
   type Authority,

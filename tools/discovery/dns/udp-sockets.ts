@@ -4,10 +4,10 @@ import { createSocket, type Socket } from "node:dgram";
 import { once } from "node:events";
 import { isIPv6 } from "node:net";
 import { networkInterfaces } from "node:os";
-import type { Clock, Timer } from "../../../sdk/clock.ts";
-import { repeat } from "../../../sdk/internal/clock.ts";
-import type { Logger } from "../../../server/lib/logger.ts";
-import { isWildcardHost } from "../../../server/lib/system/system-dual-stack.ts";
+import type { Logger } from "../../../lib/log/logger.ts";
+import { isWildcardHost } from "../../../lib/net/system-dual-stack.ts";
+import type { Clock, Timer } from "../../../lib/time/clock.ts";
+import { repeat } from "../../../lib/time/timers.ts";
 
 export interface UdpSocketsOptions {
   /** An IP address. */

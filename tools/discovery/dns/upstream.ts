@@ -4,8 +4,8 @@ import { randomInt } from "node:crypto";
 import { createSocket } from "node:dgram";
 import { connect, isIPv6 } from "node:net";
 import { decode, encode, RECURSION_DESIRED } from "dns-packet";
-import type { Clock } from "../../../sdk/clock.ts";
-import { raceTimeout } from "../../../server/lib/sleep.ts";
+import type { Clock } from "../../../lib/time/clock.ts";
+import { raceTimeout } from "../../../lib/time/sleep.ts";
 import { isTruncated } from "./packet-writer.ts";
 import { MessageReader, prefixed } from "./tcp-messages.ts";
 

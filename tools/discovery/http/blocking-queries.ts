@@ -1,8 +1,9 @@
 // Consul-style blocking queries. Each ends on a change, a timeout, a client disconnect or shutdown, and early
 // while the registry is stale, so that its client can move to a current server.
-import type { Clock } from "../../../sdk/clock.ts";
-import type { Gauge, Metrics } from "../../../server/lib/metrics/metrics.ts";
-import { raceTimeout } from "../../../server/lib/sleep.ts";
+
+import type { Gauge, Metrics } from "../../../lib/metrics.ts";
+import type { Clock } from "../../../lib/time/clock.ts";
+import { raceTimeout } from "../../../lib/time/sleep.ts";
 import type { RegistryView } from "../registry-view.ts";
 import { HttpError, unavailable } from "./response.ts";
 

@@ -4,19 +4,19 @@ import { randomInt } from "node:crypto";
 import { setMaxListeners } from "node:events";
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from "node:http";
 import { type AddressInfo, isIPv6, type Socket } from "node:net";
-import type { Clock } from "../../../sdk/clock.ts";
+import type { Logger } from "../../../lib/log/logger.ts";
 import {
   type AllowedSites,
   checkedRequestOf,
   checkRequest,
   corsHeaders,
   noOtherSites,
-} from "../../../server/lib/foreign-requests.ts";
-import type { Logger } from "../../../server/lib/logger.ts";
-import { createRandom } from "../../../server/lib/random.ts";
-import { bindHostOf, unmapped } from "../../../server/lib/system/system-dual-stack.ts";
-import { createHttpsServer, type KeyPairSource } from "../../../server/lib/system/system-https.ts";
-import { PipeliningLimit } from "../../../server/lib/system/system-pipelining.ts";
+} from "../../../lib/net/foreign-requests.ts";
+import { bindHostOf, unmapped } from "../../../lib/net/system-dual-stack.ts";
+import { createHttpsServer, type KeyPairSource } from "../../../lib/net/system-https.ts";
+import { PipeliningLimit } from "../../../lib/net/system-pipelining.ts";
+import { createRandom } from "../../../lib/seeded-random.ts";
+import type { Clock } from "../../../lib/time/clock.ts";
 import { sidecarHostsFlag } from "../../sidecar-hosts.ts";
 import { type LocalHost, singleHost } from "../local-host.ts";
 import type { RegistryView } from "../registry-view.ts";

@@ -1,6 +1,6 @@
 // Converts metadata for APIs that support only string values.
 
-import { fieldsOf } from "../../../sdk/internal/json-fields.ts";
+import { fieldsOf } from "../../../lib/text/json-fields.ts";
 import type { Instance } from "../instance.ts";
 
 /** Fields that have dedicated representations. */

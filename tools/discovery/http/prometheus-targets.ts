@@ -1,7 +1,7 @@
 // Prometheus HTTP service discovery. Prometheus rejects the whole list if it has an unknown field or a label value that
 // is not a string.
 
-import { fieldsOf } from "../../../sdk/internal/json-fields.ts";
+import { fieldsOf } from "../../../lib/text/json-fields.ts";
 import { type Instance, isPort } from "../instance.ts";
 import type { RegistryView } from "../registry-view.ts";
 import { textsOfMetadata } from "./metadata-strings.ts";

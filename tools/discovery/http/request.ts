@@ -1,6 +1,6 @@
 // Parses the request target and body.
 import type { IncomingHttpHeaders, IncomingMessage } from "node:http";
-import { parseLimitedJson } from "../../../sdk/internal/json-fields.ts";
+import { parseLimitedJson } from "../../../lib/text/json-fields.ts";
 import { HttpError } from "./response.ts";
 
 const maxTargetCharacters = 8192;

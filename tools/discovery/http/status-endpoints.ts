@@ -1,5 +1,5 @@
 // The index, health, readiness and metrics endpoints.
-import type { Metrics } from "../../../server/lib/metrics/metrics.ts";
+import type { Metrics } from "../../../lib/metrics.ts";
 import { ageHeader } from "../other-servers.ts";
 import type { RegistryView } from "../registry-view.ts";
 import { showView } from "../view-gauges.ts";

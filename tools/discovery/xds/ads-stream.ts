@@ -3,8 +3,8 @@
 // Each resource type has at most one response that the client has not acknowledged. Meanwhile the stream only notes which
 // resources have changed, so a slow client needs no queue, and gets the latest state when it catches up.
 import { ServerError, Status } from "nice-grpc";
-import type { Clock } from "../../../sdk/clock.ts";
-import { nextTurn } from "../../../sdk/internal/clock.ts";
+import type { Clock } from "../../../lib/time/clock.ts";
+import { nextTurn } from "../../../lib/time/timers.ts";
 import type { RegistryView } from "../registry-view.ts";
 import { outlierDetectionKey } from "./bootstrap.ts";
 import { type DiscoveryRequest, encodeResponse, type ResourceType, resourceTypes, typeUrlOf } from "./envoy-types.ts";

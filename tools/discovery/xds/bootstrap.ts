@@ -1,7 +1,7 @@
 // The files that point gRPC clients and Envoy at the xDS server.
 import { isIP } from "node:net";
 import type { JsonObject } from "@bufbuild/protobuf";
-import { formatDestination } from "../../../recipes/internal.ts";
+import { formatDestination } from "../../../recipes/for-tools.ts";
 import { progressHeader, retryScript } from "./retry-script.ts";
 
 interface Address {

@@ -1,7 +1,7 @@
 // Resolves the instances that are registered by host name, because xDS clients accept only IP addresses.
 import { lookup } from "node:dns/promises";
 import { isIP } from "node:net";
-import type { Logger } from "../../../server/lib/logger.ts";
+import type { Logger } from "../../../lib/log/logger.ts";
 import { canonicalAddress } from "./selection.ts";
 
 /** Returns the IP addresses of a host name. */

@@ -2,11 +2,11 @@
 // all of them.
 import { isIP } from "node:net";
 import { isDeepStrictEqual } from "node:util";
-import type { EnvoySettings } from "../../../recipes/internal.ts";
-import type { Clock, Timer } from "../../../sdk/clock.ts";
-import { repeat } from "../../../sdk/internal/clock.ts";
-import { TenantQueue } from "../../../server/lib/collections/tenant-queue.ts";
-import type { Logger } from "../../../server/lib/logger.ts";
+import { TenantQueue } from "../../../lib/collections/tenant-queue.ts";
+import type { Logger } from "../../../lib/log/logger.ts";
+import type { Clock, Timer } from "../../../lib/time/clock.ts";
+import { repeat } from "../../../lib/time/timers.ts";
+import type { EnvoySettings } from "../../../recipes/for-tools.ts";
 import type { RegistryView } from "../registry-view.ts";
 import { encodeFields, encodeResource, type ResourceType } from "./envoy-types.ts";
 import { HostResolver, type Lookup } from "./host-resolver.ts";

@@ -7,7 +7,7 @@ import {
   groupByZone,
   weighByShare,
   type ZoneGroup,
-} from "../../../recipes/internal.ts";
+} from "../../../recipes/for-tools.ts";
 import { integerWeights } from "../integer-weights.ts";
 import { adsSource, connectionManager, socketAddress, typed } from "./bootstrap.ts";
 import { retryHeader } from "./retry-script.ts";

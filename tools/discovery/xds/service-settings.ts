@@ -1,5 +1,5 @@
 // Derives the Envoy settings of a service from those of its instances. `quorate explain service` uses the same rules.
-import { type EnvoySettings, readEnvoySettings } from "../../../recipes/internal.ts";
+import { type EnvoySettings, readEnvoySettings } from "../../../recipes/for-tools.ts";
 
 export interface SettingsChoice<I> {
   /** `undefined` if no instance has valid settings. */

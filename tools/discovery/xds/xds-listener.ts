@@ -3,11 +3,11 @@
 import { once } from "node:events";
 import { type AddressInfo, createServer, type Socket } from "node:net";
 import { type ConnectionInjector, type Server, ServerCredentials } from "@grpc/grpc-js";
-import type { Clock, Timer } from "../../../sdk/clock.ts";
-import { EvictionQueue } from "../../../server/lib/collections/eviction-queue.ts";
-import type { Logger } from "../../../server/lib/logger.ts";
-import { bindHostOf } from "../../../server/lib/system/system-dual-stack.ts";
-import type { KeyPair, KeyPairSource } from "../../../server/lib/system/system-https.ts";
+import { EvictionQueue } from "../../../lib/collections/eviction-queue.ts";
+import type { Logger } from "../../../lib/log/logger.ts";
+import { bindHostOf } from "../../../lib/net/system-dual-stack.ts";
+import type { KeyPair, KeyPairSource } from "../../../lib/net/system-https.ts";
+import type { Clock, Timer } from "../../../lib/time/clock.ts";
 
 /** What happens to a new connection. */
 export type Admission = "accept" | "delay" | "reject";

@@ -1,13 +1,13 @@
 // The gRPC server for xDS clients.
 import { Server, type ServerDuplexStream } from "@grpc/grpc-js";
 import { ServerError, Status } from "nice-grpc";
-import type { Clock, Timer } from "../../../sdk/clock.ts";
-import { raceAbort } from "../../../sdk/internal/abort.ts";
-import type { LogFields, Logger } from "../../../server/lib/logger.ts";
-import type { Metrics } from "../../../server/lib/metrics/metrics.ts";
-import { maxDescriptors } from "../../../server/lib/system/system-descriptors.ts";
-import { unmapped } from "../../../server/lib/system/system-dual-stack.ts";
-import type { KeyPairSource } from "../../../server/lib/system/system-https.ts";
+import { raceAbort } from "../../../lib/async/abort.ts";
+import type { LogFields, Logger } from "../../../lib/log/logger.ts";
+import type { Metrics } from "../../../lib/metrics.ts";
+import { unmapped } from "../../../lib/net/system-dual-stack.ts";
+import type { KeyPairSource } from "../../../lib/net/system-https.ts";
+import { maxDescriptors } from "../../../lib/process/system-descriptors.ts";
+import type { Clock, Timer } from "../../../lib/time/clock.ts";
 import type { RegistryView } from "../registry-view.ts";
 import { AdsStream } from "./ads-stream.ts";
 import { type DiscoveryRequest, decodeRequest } from "./envoy-types.ts";

@@ -1,7 +1,7 @@
 // Limits what clients keep open on the proxy: watches, and the upstream streams that their calls occupy.
 
 import { ServerError, Status } from "nice-grpc-common";
-import { MemoryBudget } from "../../../server/lib/memory-budget.ts";
+import { MemoryBudget } from "../../../lib/memory-budget.ts";
 import type { CallContext, ConnectionInfo } from "../../../server/transport/call-context.ts";
 
 const kibibyte = 1024;

@@ -2,6 +2,8 @@
 // (namespace.ts).
 
 import { ServerError, Status } from "nice-grpc-common";
+import type { Clock } from "../../../lib/time/clock.ts";
+import { raceTimeout } from "../../../lib/time/sleep.ts";
 import {
   AlarmRequest,
   AlarmRequest_AlarmAction,
@@ -10,8 +12,6 @@ import {
   LeaseTimeToLiveRequest,
   LeaseTimeToLiveResponse,
 } from "../../../proto/gen/etcdserverpb/rpc.ts";
-import type { Clock } from "../../../sdk/clock.ts";
-import { raceTimeout } from "../../../server/lib/sleep.ts";
 import type { RpcPath } from "../../../server/services/auth/rpc-path.ts";
 import { isRateLimited } from "../../../server/services/grpc/errors.ts";
 import type { CallContext } from "../../../server/transport/call-context.ts";

@@ -12,7 +12,7 @@ import {
   ResignRequest,
 } from "../../../proto/gen/v3electionpb/v3election.ts";
 import { LockRequest, LockResponse, UnlockRequest } from "../../../proto/gen/v3lockpb/v3lock.ts";
-import { type RpcMethod, rpcMethods, WireNamespace } from "../../../sdk/internal.ts";
+import { type RpcMethod, rpcMethods, WireNamespace } from "../../../sdk/for-recipes.ts";
 
 type Rewrite = (message: Uint8Array) => Uint8Array;
 

@@ -2,11 +2,11 @@
 // and MemberList returns the registered proxies. As in etcd, the keys are inside the proxy's namespace, so a client that
 // follows the list reaches only proxies that serve the same keys.
 import { hostname } from "node:os";
+import type { Logger } from "../../../lib/log/logger.ts";
+import type { Clock } from "../../../lib/time/clock.ts";
+import { sleep } from "../../../lib/time/sleep.ts";
 import { ClusterDefinition, Member, MemberListResponse } from "../../../proto/gen/etcdserverpb/rpc.ts";
-import type { Clock } from "../../../sdk/clock.ts";
 import type { Client } from "../../../sdk/index.ts";
-import type { Logger } from "../../../server/lib/logger.ts";
-import { sleep } from "../../../server/lib/sleep.ts";
 
 export const memberListPath = `/${ClusterDefinition.fullName}/MemberList`;
 

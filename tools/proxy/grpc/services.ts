@@ -1,8 +1,8 @@
 // Defines the proxy's gRPC services. Messages are forwarded as opaque bytes unless a namespace applies. Watches,
 // keepalives, serializable reads and MemberList have their own handlers.
 
-import type { CallFailure, StreamCall } from "../../../sdk/internal.ts";
-import type { MemoryBudget } from "../../../server/lib/memory-budget.ts";
+import type { MemoryBudget } from "../../../lib/memory-budget.ts";
+import type { CallFailure, StreamCall } from "../../../sdk/for-recipes.ts";
 import { serviceDefinitions } from "../../../server/services/auth/rpc-path.ts";
 import { ResponseStream } from "../../../server/services/grpc/response-stream.ts";
 import type { CallContext } from "../../../server/transport/call-context.ts";

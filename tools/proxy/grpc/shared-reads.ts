@@ -1,7 +1,7 @@
 // Coalesces identical concurrent serializable reads. Responses are not cached, so none is staler than the member's own
 // would be.
 
-import { readInt64Field, WireReader } from "../../../server/lib/wire/wire-reader.ts";
+import { readInt64Field, WireReader } from "../../../lib/bytes/wire-reader.ts";
 import type { CallContext } from "../../../server/transport/call-context.ts";
 import { credentialsKeyOf, metadataOf } from "./upstream.ts";
 

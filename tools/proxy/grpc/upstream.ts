@@ -2,10 +2,10 @@
 // proxy can keep revisions monotonic across its clients.
 
 import { ServerError, Status } from "nice-grpc-common";
+import { readInt64Field, WireReader } from "../../../lib/bytes/wire-reader.ts";
 import type { ResponseHeader } from "../../../proto/gen/etcdserverpb/rpc.ts";
+import { CallFailure, type Metadata, type StreamCall, type StreamHandlers } from "../../../sdk/for-recipes.ts";
 import type { Client } from "../../../sdk/index.ts";
-import { CallFailure, type Metadata, type StreamCall, type StreamHandlers } from "../../../sdk/internal.ts";
-import { readInt64Field, WireReader } from "../../../server/lib/wire/wire-reader.ts";
 import type { CallContext } from "../../../server/transport/call-context.ts";
 import { isTransportContext } from "../../../server/transport/call-context.ts";
 

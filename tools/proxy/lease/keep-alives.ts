@@ -6,9 +6,9 @@
 // stream, which must not lead to the same upstream stream.
 
 import { ServerError } from "nice-grpc-common";
-import type { Clock } from "../../../sdk/clock.ts";
-import type { CallFailure, Metadata, StreamCall } from "../../../sdk/internal.ts";
-import { readInt64Field, WireReader } from "../../../server/lib/wire/wire-reader.ts";
+import { readInt64Field, WireReader } from "../../../lib/bytes/wire-reader.ts";
+import type { Clock } from "../../../lib/time/clock.ts";
+import type { CallFailure, Metadata, StreamCall } from "../../../sdk/for-recipes.ts";
 import { RequestStream } from "../../../server/services/grpc/request-stream.ts";
 import { ResponseStream } from "../../../server/services/grpc/response-stream.ts";
 import { type CallContext, wantsLeader } from "../../../server/transport/call-context.ts";

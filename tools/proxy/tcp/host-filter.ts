@@ -1,6 +1,6 @@
 // A member cannot tell that a request came through a gateway on a loopback address, so the gateway checks the Host header
 // of plaintext HTTP/1 itself. The first request suffices, because a browser uses a connection for one host name only.
-import { checkHost } from "../../../server/lib/foreign-requests.ts";
+import { checkHost } from "../../../lib/net/foreign-requests.ts";
 
 /** More than a member accepts. */
 const maxHeadBytes = 128 * 1024;

@@ -1,5 +1,5 @@
 // The gateway's backends, with health tracking and least-connections load balancing.
-import type { Clock, Timer } from "../../../sdk/clock.ts";
+import type { Clock, Timer } from "../../../lib/time/clock.ts";
 import { hostPort } from "../../../server/transport/listen-url.ts";
 
 /** A member's address and health. */

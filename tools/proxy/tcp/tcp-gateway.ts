@@ -2,12 +2,12 @@
 
 import { once } from "node:events";
 import { connect, createServer, type Server, type Socket } from "node:net";
-import type { Clock } from "../../../sdk/clock.ts";
-import { withLookupHints } from "../../../sdk/internal/own-address.ts";
-import type { Logger } from "../../../server/lib/logger.ts";
-import { raceTimeout } from "../../../server/lib/sleep.ts";
-import { bindHostOf } from "../../../server/lib/system/system-dual-stack.ts";
-import { type Link, linkSockets, resetConnection } from "../../../server/lib/system/system-link.ts";
+import type { Logger } from "../../../lib/log/logger.ts";
+import { withLookupHints } from "../../../lib/net/own-address.ts";
+import { bindHostOf } from "../../../lib/net/system-dual-stack.ts";
+import { type Link, linkSockets, resetConnection } from "../../../lib/net/system-link.ts";
+import type { Clock } from "../../../lib/time/clock.ts";
+import { raceTimeout } from "../../../lib/time/sleep.ts";
 import { portOf } from "../../../server/transport/listen-url.ts";
 import { createHostFilter } from "./host-filter.ts";
 import { type Remote, RemoteList, remoteName } from "./remote-list.ts";

@@ -3,6 +3,9 @@
 // member's history.
 
 import { ServerError } from "nice-grpc-common";
+import { clampToSafeInteger } from "../../../lib/bytes/wire-reader.ts";
+import type { MemoryBudget } from "../../../lib/memory-budget.ts";
+import type { Clock, Timer } from "../../../lib/time/clock.ts";
 import {
   type ResponseHeader,
   type WatchCreateRequest,
@@ -10,9 +13,6 @@ import {
   type WatchRequest,
   WatchResponse,
 } from "../../../proto/gen/etcdserverpb/rpc.ts";
-import type { Clock, Timer } from "../../../sdk/clock.ts";
-import type { MemoryBudget } from "../../../server/lib/memory-budget.ts";
-import { clampToSafeInteger } from "../../../server/lib/wire/wire-reader.ts";
 import { RequestStream } from "../../../server/services/grpc/request-stream.ts";
 import { ResponseStream } from "../../../server/services/grpc/response-stream.ts";
 import type { CallContext } from "../../../server/transport/call-context.ts";

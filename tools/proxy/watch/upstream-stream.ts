@@ -1,11 +1,11 @@
 // One upstream watch stream, for watches with the same credentials. After a failure, it reconnects to any member and
 // resumes each watch from its position.
 
+import type { Logger } from "../../../lib/log/logger.ts";
+import { backoffMs } from "../../../lib/time/backoff.ts";
+import type { Clock, Timer } from "../../../lib/time/clock.ts";
 import { type WatchCreateRequest, WatchRequest } from "../../../proto/gen/etcdserverpb/rpc.ts";
-import type { Clock, Timer } from "../../../sdk/clock.ts";
-import { backoffMs } from "../../../sdk/internal/backoff.ts";
-import type { CallFailure, Metadata, StreamCall } from "../../../sdk/internal.ts";
-import type { Logger } from "../../../server/lib/logger.ts";
+import type { CallFailure, Metadata, StreamCall } from "../../../sdk/for-recipes.ts";
 import type { Upstream } from "../grpc/upstream.ts";
 import { readResponse, type UpstreamResponse } from "./watch-message.ts";
 

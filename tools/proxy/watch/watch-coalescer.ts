@@ -1,10 +1,10 @@
 // Coalesces watches: one upstream watch serves all clients with the same credentials and range. A client that needs
 // older events gets its own broadcast until it has caught up.
 
-import type { Clock, Timer } from "../../../sdk/clock.ts";
-import { repeat } from "../../../sdk/internal/clock.ts";
-import { byteStringFrom } from "../../../server/lib/byte-string.ts";
-import type { MemoryBudget } from "../../../server/lib/memory-budget.ts";
+import { byteStringFrom } from "../../../lib/bytes/byte-string.ts";
+import type { MemoryBudget } from "../../../lib/memory-budget.ts";
+import type { Clock, Timer } from "../../../lib/time/clock.ts";
+import { repeat } from "../../../lib/time/timers.ts";
 import { streamBytes } from "../grpc/client-memory.ts";
 import { UpstreamStream, type UpstreamStreamOptions, type UpstreamWatcher } from "./upstream-stream.ts";
 import type { WatchSpec } from "./watch-broadcast.ts";

@@ -1,11 +1,11 @@
 // Partial decoding of watch responses. Events stay encoded, and one copy of them is sent to every client under its own
 // watch ID.
 
+import { maxVarintBytes } from "../../../lib/bytes/wire-put.ts";
+import { WireReader } from "../../../lib/bytes/wire-reader.ts";
+import { WireWriter } from "../../../lib/bytes/wire-writer.ts";
+import type { MemoryBudget } from "../../../lib/memory-budget.ts";
 import { type ResponseHeader, WatchResponse } from "../../../proto/gen/etcdserverpb/rpc.ts";
-import type { MemoryBudget } from "../../../server/lib/memory-budget.ts";
-import { maxVarintBytes } from "../../../server/lib/wire/wire-put.ts";
-import { WireReader } from "../../../server/lib/wire/wire-reader.ts";
-import { WireWriter } from "../../../server/lib/wire/wire-writer.ts";
 import { EncodedMessage } from "../../../server/transport/grpc/encoded-message.ts";
 
 /** An encoded event, including its protobuf tag and length. */

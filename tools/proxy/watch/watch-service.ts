@@ -1,11 +1,11 @@
 // The proxy's Watch service. Watches are coalesced only among clients with the same credentials.
 
+import type { Logger } from "../../../lib/log/logger.ts";
+import { MemoryBudget } from "../../../lib/memory-budget.ts";
+import type { Metrics } from "../../../lib/metrics.ts";
+import type { Clock } from "../../../lib/time/clock.ts";
 import type { WatchRequest } from "../../../proto/gen/etcdserverpb/rpc.ts";
-import type { Clock } from "../../../sdk/clock.ts";
-import type { Metadata } from "../../../sdk/internal.ts";
-import type { Logger } from "../../../server/lib/logger.ts";
-import { MemoryBudget } from "../../../server/lib/memory-budget.ts";
-import type { Metrics } from "../../../server/lib/metrics/metrics.ts";
+import type { Metadata } from "../../../sdk/for-recipes.ts";
 import type { CallContext } from "../../../server/transport/call-context.ts";
 import type { EncodedMessage } from "../../../server/transport/grpc/encoded-message.ts";
 import { type ClientMemory, streamBytes } from "../grpc/client-memory.ts";

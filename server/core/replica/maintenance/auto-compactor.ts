@@ -1,8 +1,9 @@
 // Auto-compaction of the key history by age or by revision count, on etcd's schedule. Only the leader compacts, but
 // every member samples revisions and saves the samples, so that a new leader or a restarted member can continue.
-import type { Clock, Timer } from "../../../../sdk/clock.ts";
-import type { Logger } from "../../../lib/logger.ts";
-import type { Metrics } from "../../../lib/metrics/metrics.ts";
+
+import type { Logger } from "../../../../lib/log/logger.ts";
+import type { Metrics } from "../../../../lib/metrics.ts";
+import type { Clock, Timer } from "../../../../lib/time/clock.ts";
 
 export type AutoCompaction =
   /**

@@ -1,9 +1,10 @@
 // Defragments this member's store when much of its file has stayed unused, one member at a time and never on a leader
 // that has followers. See "Automatic defragmentation" in DESIGN.md.
-import type { Clock } from "../../../../sdk/clock.ts";
-import type { Logger } from "../../../lib/logger.ts";
-import type { Random } from "../../../lib/random.ts";
-import { sleep } from "../../../lib/sleep.ts";
+
+import type { Logger } from "../../../../lib/log/logger.ts";
+import type { Random } from "../../../../lib/seeded-random.ts";
+import type { Clock } from "../../../../lib/time/clock.ts";
+import { sleep } from "../../../../lib/time/sleep.ts";
 import type { Backend } from "../../storage/backend.ts";
 import { ReplicaError } from "../errors.ts";
 

@@ -1,8 +1,9 @@
 // Disarms the CORRUPT alarm on the leader once all voters pass the examination that precedes a repair. A scrub alone is
 // not enough, because members may differ although every checksum is valid.
-import type { Clock } from "../../../../sdk/clock.ts";
-import type { Logger } from "../../../lib/logger.ts";
-import { sleep } from "../../../lib/sleep.ts";
+
+import type { Logger } from "../../../../lib/log/logger.ts";
+import type { Clock } from "../../../../lib/time/clock.ts";
+import { sleep } from "../../../../lib/time/sleep.ts";
 import type { RoleState } from "../../raft/types.ts";
 import type { StateMachine } from "../../state/state-machine.ts";
 

@@ -6,9 +6,10 @@
 //
 // A member that a majority of the same build outvotes stops. Any other mismatch raises the CORRUPT alarm, which blocks
 // writes until it is disarmed (corrupt-alarm.ts). Members that do not respond are logged as not checked.
-import type { Clock } from "../../../../sdk/clock.ts";
-import type { LogFields, Logger } from "../../../lib/logger.ts";
-import { sleep } from "../../../lib/sleep.ts";
+
+import type { LogFields, Logger } from "../../../../lib/log/logger.ts";
+import type { Clock } from "../../../../lib/time/clock.ts";
+import { sleep } from "../../../../lib/time/sleep.ts";
 import { StateError } from "../../state/errors.ts";
 import type { MvccStore } from "../../state/mvcc/mvcc-store.ts";
 import type { OutcomeHashes } from "../../state/outcome-hashes.ts";

@@ -1,9 +1,9 @@
 // Decides what a running member does when it learns that its data is corrupt.
 
-import type { Clock } from "../../../../sdk/clock.ts";
-import { CorruptFileError } from "../../../lib/checked-json.ts";
-import type { Logger } from "../../../lib/logger.ts";
-import { sleep } from "../../../lib/sleep.ts";
+import { CorruptFileError } from "../../../../lib/files/checked-json.ts";
+import type { Logger } from "../../../../lib/log/logger.ts";
+import type { Clock } from "../../../../lib/time/clock.ts";
+import { sleep } from "../../../../lib/time/sleep.ts";
 import type { Alarm } from "../../state/command.ts";
 import type { StateMachine } from "../../state/state-machine.ts";
 import { CorruptRecordError, StorageError } from "../../storage/backend.ts";

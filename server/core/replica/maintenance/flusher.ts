@@ -1,7 +1,8 @@
 // Schedules flushes of the store's write buffer. Requests never wait for a flush, because acknowledged writes are in
 // the WAL. Flushes are frequent enough to bound memory and replay time, and rare enough to batch many changes per page.
-import type { Clock, Timer } from "../../../../sdk/clock.ts";
-import type { Logger } from "../../../lib/logger.ts";
+
+import type { Logger } from "../../../../lib/log/logger.ts";
+import type { Clock, Timer } from "../../../../lib/time/clock.ts";
 import { type Backend, StorageError, type WaitForCommandBoundary } from "../../storage/backend.ts";
 
 export interface FlusherOptions {

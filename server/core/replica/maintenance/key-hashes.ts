@@ -4,9 +4,9 @@
 // Each compaction is also hashed before its rows are removed, and the last ten of these hashes are kept. They let
 // members be compared at a revision that each of them reached at a different time and that is no longer readable.
 
-import type { Clock, Timer } from "../../../../sdk/clock.ts";
-import { raceAbort } from "../../../../sdk/internal/abort.ts";
-import type { Histogram, Metrics } from "../../../lib/metrics/metrics.ts";
+import { raceAbort } from "../../../../lib/async/abort.ts";
+import type { Histogram, Metrics } from "../../../../lib/metrics.ts";
+import type { Clock, Timer } from "../../../../lib/time/clock.ts";
 import { CorruptRecordError, StateError, StateReplacedError } from "../../state/errors.ts";
 import { type HashPoint, hashKeys } from "../../state/mvcc/key-hash.ts";
 import type { MvccStore } from "../../state/mvcc/mvcc-store.ts";

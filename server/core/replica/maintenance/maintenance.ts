@@ -1,9 +1,10 @@
 // Background maintenance of the store: compaction, alarms, hashing, corruption checks, scrubbing and defragmentation.
-import type { Clock } from "../../../../sdk/clock.ts";
-import type { Disk } from "../../../lib/disk.ts";
-import type { Logger } from "../../../lib/logger.ts";
-import type { Metrics } from "../../../lib/metrics/metrics.ts";
-import type { Random } from "../../../lib/random.ts";
+
+import type { Disk } from "../../../../lib/files/disk.ts";
+import type { Logger } from "../../../../lib/log/logger.ts";
+import type { Metrics } from "../../../../lib/metrics.ts";
+import type { Random } from "../../../../lib/seeded-random.ts";
+import type { Clock } from "../../../../lib/time/clock.ts";
 import type { RoleState } from "../../raft/types.ts";
 import type { Alarm, CompactCommand } from "../../state/command.ts";
 import type { ApplyOutcome } from "../../state/outcome.ts";

@@ -1,7 +1,8 @@
 // Removes compacted rows from the store in small batches, to keep request latency low.
-import type { Clock, Timer } from "../../../../sdk/clock.ts";
-import type { Logger } from "../../../lib/logger.ts";
-import { raceTimeout } from "../../../lib/sleep.ts";
+
+import type { Logger } from "../../../../lib/log/logger.ts";
+import type { Clock, Timer } from "../../../../lib/time/clock.ts";
+import { raceTimeout } from "../../../../lib/time/sleep.ts";
 import type { MvccStore } from "../../state/mvcc/mvcc-store.ts";
 import { ReplicaError } from "../errors.ts";
 import { clearRatio } from "./quota-alarm.ts";

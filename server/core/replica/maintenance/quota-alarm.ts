@@ -1,6 +1,6 @@
 // The NOSPACE alarm that a member raises for its exceeded quota, and disarms once the store is smaller again. An alarm
 // that an operator has activated stays.
-import type { Clock, Timer } from "../../../../sdk/clock.ts";
+import type { Clock, Timer } from "../../../../lib/time/clock.ts";
 import type { StateMachine } from "../../state/state-machine.ts";
 import { ReplicaError } from "../errors.ts";
 import type { SpaceAlarm, SpaceAlarmOptions } from "../space-alarm.ts";

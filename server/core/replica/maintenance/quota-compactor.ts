@@ -1,7 +1,8 @@
 // Compacts history before its retention has passed when the store approaches its quota, so that history alone never
 // raises NOSPACE. Every member watches its own store, because sizes and quotas differ. See "Storage quota" in DESIGN.md.
-import type { Clock, Timer } from "../../../../sdk/clock.ts";
-import type { Logger } from "../../../lib/logger.ts";
+
+import type { Logger } from "../../../../lib/log/logger.ts";
+import type { Clock, Timer } from "../../../../lib/time/clock.ts";
 import type { MvccStore } from "../../state/mvcc/mvcc-store.ts";
 import type { Backend } from "../../storage/backend.ts";
 import { ReplicaError } from "../errors.ts";

@@ -1,8 +1,8 @@
 // Verifies every row of the store once per period, at a rate that adapts to the store's size. This finds corruption in
 // rows that are never read while other members still have intact copies.
-import type { Clock } from "../../../../sdk/clock.ts";
-import { nextTurn } from "../../../../sdk/internal/clock.ts";
-import { sleep } from "../../../lib/sleep.ts";
+import type { Clock } from "../../../../lib/time/clock.ts";
+import { sleep } from "../../../../lib/time/sleep.ts";
+import { nextTurn } from "../../../../lib/time/timers.ts";
 import type { MvccStore } from "../../state/mvcc/mvcc-store.ts";
 import { scrub } from "../../state/scrub.ts";
 import { StepSize, WorkBudget } from "../../state/work-budget.ts";

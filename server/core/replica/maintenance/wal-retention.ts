@@ -1,7 +1,8 @@
 // Decides which WAL segments to delete. This member no longer needs entries that the store has flushed, but lagging
 // followers may. In particular, a follower that was sent a snapshot needs all entries after it.
-import type { Clock, Timer } from "../../../../sdk/clock.ts";
-import type { Logger } from "../../../lib/logger.ts";
+
+import type { Logger } from "../../../../lib/log/logger.ts";
+import type { Clock, Timer } from "../../../../lib/time/clock.ts";
 import type { RawNode } from "../../raft/raw-node.ts";
 import type { Wal } from "../../wal/wal.ts";
 

@@ -1,9 +1,10 @@
 // The leader's automatic membership changes: promotes members that joined with `--join`, removes dead members if that
 // is enabled, and deletes obsolete records. Each decision depends only on replicated state and on what this leader has
 // observed in its own term, so it is safe to crash at any step.
-import type { Clock, Timer } from "../../../../sdk/clock.ts";
-import { repeat } from "../../../../sdk/internal/clock.ts";
-import type { Logger } from "../../../lib/logger.ts";
+
+import type { Logger } from "../../../../lib/log/logger.ts";
+import type { Clock, Timer } from "../../../../lib/time/clock.ts";
+import { repeat } from "../../../../lib/time/timers.ts";
 import { systemUser } from "../../state/auth/auth-command.ts";
 import type { Member } from "../../state/cluster/member-codec.ts";
 import type { MembershipCommand } from "../../state/command.ts";

@@ -1,9 +1,9 @@
 // Proposes membership changes, and applies committed ones to the member list, Raft and the transport.
 
-import type { Clock } from "../../../../sdk/clock.ts";
-import { assert } from "../../../lib/assert.ts";
-import type { Logger } from "../../../lib/logger.ts";
-import { sleep } from "../../../lib/sleep.ts";
+import { assert } from "../../../../lib/assert.ts";
+import type { Logger } from "../../../../lib/log/logger.ts";
+import type { Clock } from "../../../../lib/time/clock.ts";
+import { sleep } from "../../../../lib/time/sleep.ts";
 import { decodeConfChange, encodeConfChange } from "../../raft/conf-change-codec.ts";
 import type { ProposeOutcome, RawNode } from "../../raft/raw-node.ts";
 import type { ConfState, Entry, RoleState } from "../../raft/types.ts";

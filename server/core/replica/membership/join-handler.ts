@@ -1,7 +1,7 @@
 // Handles join requests on the leader. A join is a sequence of idempotent steps: record the new ID, remove the member
 // that it replaces, add it as a learner. The joining member repeats its request until the last step has been applied.
 
-import type { Logger } from "../../../lib/logger.ts";
+import type { Logger } from "../../../../lib/log/logger.ts";
 import type { Member } from "../../state/cluster/member-codec.ts";
 import { credentialDigest } from "../../state/cluster/member-id.ts";
 import { StateError } from "../../state/errors.ts";

@@ -1,8 +1,8 @@
 // Leadership transfers, on request or before a shutdown.
 
-import type { Clock } from "../../../../sdk/clock.ts";
-import type { Logger } from "../../../lib/logger.ts";
-import { sleep } from "../../../lib/sleep.ts";
+import type { Logger } from "../../../../lib/log/logger.ts";
+import type { Clock } from "../../../../lib/time/clock.ts";
+import { sleep } from "../../../../lib/time/sleep.ts";
 import type { RawNode } from "../../raft/raw-node.ts";
 import type { RoleState } from "../../raft/types.ts";
 import { ReplicaError } from "../errors.ts";

@@ -1,6 +1,6 @@
 // Detects peer URLs with which a new member could never exchange messages with the existing ones. Adding such a voter
 // to a single member would cost the quorum, and with it the means to undo the change.
-import { dialsOwnMachine } from "../../../../sdk/internal/loopback.ts";
+import { dialsOwnMachine } from "../../../../lib/net/loopback.ts";
 import type { Member } from "../../state/cluster/member-codec.ts";
 
 export interface PeerUrlContext {

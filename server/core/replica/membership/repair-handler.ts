@@ -1,8 +1,9 @@
 // Decides on the leader whether a corrupt member may set its data aside and rejoin. The grant is a cluster setting, so
 // a new leader honors it and its limits.
-import type { Clock } from "../../../../sdk/clock.ts";
-import type { Logger } from "../../../lib/logger.ts";
-import { sleep } from "../../../lib/sleep.ts";
+
+import type { Logger } from "../../../../lib/log/logger.ts";
+import type { Clock } from "../../../../lib/time/clock.ts";
+import { sleep } from "../../../../lib/time/sleep.ts";
 import type { Member } from "../../state/cluster/member-codec.ts";
 import type { Replica } from "../replica.ts";
 import type { Transport } from "../transport.ts";

@@ -2,9 +2,10 @@
 // them, and also a remaining pod if the template has changed. So every member keeps running until the leader has removed
 // the surplus ones. They read the size from the StatefulSet itself, because a ConfigMap or a DNS record would arrive
 // after the pods have been told to stop.
-import type { Clock } from "../../../../sdk/clock.ts";
-import type { Logger } from "../../../lib/logger.ts";
-import { raceTimeout, sleep } from "../../../lib/sleep.ts";
+
+import type { Logger } from "../../../../lib/log/logger.ts";
+import type { Clock } from "../../../../lib/time/clock.ts";
+import { raceTimeout, sleep } from "../../../../lib/time/sleep.ts";
 import { systemUser } from "../../state/auth/auth-command.ts";
 import type { Member } from "../../state/cluster/member-codec.ts";
 import { StateError } from "../../state/errors.ts";

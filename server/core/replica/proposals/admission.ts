@@ -1,5 +1,5 @@
 // Admission control: rejects commands before they are proposed if this member or the cluster cannot handle them.
-import type { Logger } from "../../../lib/logger.ts";
+import type { Logger } from "../../../../lib/log/logger.ts";
 import type { AlarmTable } from "../../state/cluster/alarm-table.ts";
 import type { Alarm, Command } from "../../state/command.ts";
 import { requiredFeatureVersions } from "../../state/feature-version.ts";

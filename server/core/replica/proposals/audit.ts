@@ -1,6 +1,6 @@
 // Reports the administrative commands that a member proposes on its own to the audit log. Those of clients are audited
 // as RPCs instead (services/audit/).
-import type { Logger } from "../../../lib/logger.ts";
+import type { Logger } from "../../../../lib/log/logger.ts";
 import { type Principal, systemUser } from "../../state/auth/auth-command.ts";
 import type { Command } from "../../state/command.ts";
 import type { ApplyOutcome } from "../../state/outcome.ts";

@@ -1,7 +1,7 @@
 // Limits a member's large proposals in flight to what the cluster has recently committed of them. The log is replicated
 // in order, so every write waits for those ahead of it. A fixed limit that suits a fast link lets one client's bulk
 // writes fill a slow link for longer than the request timeout.
-import type { Clock } from "../../../../sdk/clock.ts";
+import type { Clock } from "../../../../lib/time/clock.ts";
 
 /** The limit after an idle period. While the link keeps up, it doubles with every round trip. */
 const minWindowBytes = 512 * 1024;

@@ -1,7 +1,7 @@
 // Routes proposals: into the local log on the leader, to the leader on a follower, and into a queue during a leader
 // change. A proposal is retried only if it is certain never to be committed. Otherwise its outcome is reported when it
 // is applied, or the request times out.
-import type { Clock, Timer } from "../../../../sdk/clock.ts";
+import type { Clock, Timer } from "../../../../lib/time/clock.ts";
 import type { ProposalRejection, ProposeMessage } from "../../raft/message.ts";
 import type { ProposeOutcome, RawNode } from "../../raft/raw-node.ts";
 import type { ForwardRejection } from "../../raft/ready.ts";

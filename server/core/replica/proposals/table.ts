@@ -1,6 +1,7 @@
 // This member's pending proposals and the clients that wait for them.
-import type { Clock, Timer } from "../../../../sdk/clock.ts";
-import type { Counter, Gauge, Metrics } from "../../../lib/metrics/metrics.ts";
+
+import type { Counter, Gauge, Metrics } from "../../../../lib/metrics.ts";
+import type { Clock, Timer } from "../../../../lib/time/clock.ts";
 import type { Command } from "../../state/command.ts";
 import {
   type CommandEnvelope,

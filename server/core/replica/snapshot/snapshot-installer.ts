@@ -1,6 +1,6 @@
 // Replaces the state with a snapshot from the leader. Raft decides whether a snapshot is installed; applying pauses meanwhile.
-import { assert } from "../../../lib/assert.ts";
-import type { Logger } from "../../../lib/logger.ts";
+import { assert } from "../../../../lib/assert.ts";
+import type { Logger } from "../../../../lib/log/logger.ts";
 import type { SnapshotMessage } from "../../raft/message.ts";
 import type { RawNode } from "../../raft/raw-node.ts";
 import type { SnapshotMeta } from "../../raft/types.ts";

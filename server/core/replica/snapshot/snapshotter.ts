@@ -4,10 +4,10 @@
 // A snapshot is loaded while it arrives, but the load is committed only by `install`. Until then it has no effect, and
 // after a crash or a failure the snapshot is loaded again from its file.
 
-import type { Clock } from "../../../../sdk/clock.ts";
-import type { Logger } from "../../../lib/logger.ts";
-import type { Counter, Histogram, Metrics } from "../../../lib/metrics/metrics.ts";
-import { sleep } from "../../../lib/sleep.ts";
+import type { Logger } from "../../../../lib/log/logger.ts";
+import type { Counter, Histogram, Metrics } from "../../../../lib/metrics.ts";
+import type { Clock } from "../../../../lib/time/clock.ts";
+import { sleep } from "../../../../lib/time/sleep.ts";
 import type { SnapshotMessage } from "../../raft/message.ts";
 import type { MemberId, SnapshotMeta } from "../../raft/types.ts";
 import { DumpCheck, verifiableTables } from "../../state/row-checks.ts";

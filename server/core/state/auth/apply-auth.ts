@@ -1,6 +1,6 @@
 // Applies auth commands. Each is validated before anything is written, in the same order as in etcd.
 
-import type { ByteString } from "../../../lib/byte-string.ts";
+import type { ByteString } from "../../../../lib/bytes/byte-string.ts";
 import { StateError } from "../errors.ts";
 import { type KeyRange, rangeEndOf } from "../key-range.ts";
 import type { AuthCommand } from "./auth-command.ts";

@@ -1,7 +1,8 @@
 // Encodes auth commands for the Raft log.
+
+import { byteStringFrom, bytesOf } from "../../../../lib/bytes/byte-string.ts";
 import type { Permission_Type } from "../../../../proto/gen/authpb/auth.ts";
 import { AccountCommand } from "../../../../proto/gen/quoratepb/command.ts";
-import { byteStringFrom, bytesOf } from "../../../lib/byte-string.ts";
 import { keyRangeOf } from "../key-range.ts";
 import type { AuthCommand } from "./auth-command.ts";
 import { permissionTypeOf, toPermissionMessage } from "./user-role-codec.ts";

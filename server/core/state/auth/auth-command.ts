@@ -1,6 +1,6 @@
 // Auth commands: RBAC changes and logins. They contain only hashes of passwords and tokens, because log entries are
 // stored on disk and sent to peers.
-import type { ByteString } from "../../../lib/byte-string.ts";
+import type { ByteString } from "../../../../lib/bytes/byte-string.ts";
 import type { KeyRange } from "../key-range.ts";
 import type { Permission, User } from "./user-role-codec.ts";
 

@@ -1,7 +1,7 @@
 // The replicated RBAC state: whether auth is enabled, users, roles and permissions. Every change increments the auth
 // revision, which lets callers detect stale authorization decisions. The MVCC revision is not affected.
-import type { ByteString } from "../../../lib/byte-string.ts";
-import { OrderedMap } from "../../../lib/collections/ordered-map.ts";
+import type { ByteString } from "../../../../lib/bytes/byte-string.ts";
+import { OrderedMap } from "../../../../lib/collections/ordered-map.ts";
 import type { Backend } from "../../storage/backend.ts";
 import { decodeCheckedRow, encodeCheckedRow } from "../checked-row.ts";
 import { type AuthPosition, initialAuthPosition, readAuthPosition, writeAuthPosition } from "../meta.ts";

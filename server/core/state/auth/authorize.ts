@@ -1,6 +1,6 @@
 // RBAC authorization. One function, `allows`, covers every request, including nested txns. Services call it before they
 // start a request, and the state machine calls it again when it applies the command.
-import type { ByteString } from "../../../lib/byte-string.ts";
+import type { ByteString } from "../../../../lib/bytes/byte-string.ts";
 import type { Command, Operation, PutOperation, RangeOperation, TxnOperation } from "../command.ts";
 import { StateError } from "../errors.ts";
 import type { KeyRange } from "../key-range.ts";

@@ -1,6 +1,6 @@
 // The keys that a user may read or write: the union of the ranges granted by the user's roles. Overlapping and adjacent
 // ranges are merged, so a request is allowed if one merged range contains it.
-import type { ByteString } from "../../../lib/byte-string.ts";
+import type { ByteString } from "../../../../lib/bytes/byte-string.ts";
 import type { KeyInterval, KeyRange } from "../key-range.ts";
 
 export class GrantedRanges {

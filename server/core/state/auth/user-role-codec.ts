@@ -1,12 +1,12 @@
 // Encodes users and roles as authpb messages, the format used in both the tables and etcd snapshots.
 
+import { type ByteString, byteStringFrom, bytesOf, compareKeys } from "../../../../lib/bytes/byte-string.ts";
 import {
   Permission_Type,
   type Permission as PermissionMessage,
   Role as RoleMessage,
   User as UserMessage,
 } from "../../../../proto/gen/authpb/auth.ts";
-import { type ByteString, byteStringFrom, bytesOf, compareKeys } from "../../../lib/byte-string.ts";
 import { type KeyRange, keyRangeOf, rangeEndOf, startOf } from "../key-range.ts";
 
 export interface User {

@@ -1,6 +1,6 @@
 // The active alarms, by member and type. They are persisted across restarts.
 
-import type { ByteString } from "../../../lib/byte-string.ts";
+import type { ByteString } from "../../../../lib/bytes/byte-string.ts";
 import type { Backend } from "../../storage/backend.ts";
 import { checkKeyRow, encodeKeyRow } from "../checked-row.ts";
 import type { Alarm, AlarmType } from "../command.ts";

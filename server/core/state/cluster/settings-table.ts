@@ -1,7 +1,7 @@
 // Cluster settings: small replicated records outside the key space, such as rate limits and join tokens. They have no
 // revision and are not part of HashKV. Backups contain them, except for those listed in backup/snapshot-extensions.ts.
 
-import { type ByteString, byteStringFrom, endOfPrefix } from "../../../lib/byte-string.ts";
+import { type ByteString, byteStringFrom, endOfPrefix } from "../../../../lib/bytes/byte-string.ts";
 import type { Backend } from "../../storage/backend.ts";
 import { decodeCheckedRow, encodeCheckedRow } from "../checked-row.ts";
 import type { SettingCommand } from "../command.ts";

@@ -1,7 +1,7 @@
 // Incrementally reads the keys attached to a lease, as of a single revision, while other commands are applied.
 
-import type { ByteString } from "../../../lib/byte-string.ts";
-import { compareKeys } from "../../../lib/byte-string.ts";
+import type { ByteString } from "../../../../lib/bytes/byte-string.ts";
+import { compareKeys } from "../../../../lib/bytes/byte-string.ts";
 import { KeyValueBlocks } from "../mvcc/key-value-blocks.ts";
 import type { MvccStore } from "../mvcc/mvcc-store.ts";
 import { sortInSteps } from "../sort-in-steps.ts";

@@ -1,7 +1,7 @@
 // What ownership means for a lease's lifetime: the limit on a user's leases, and the removal of a deleted user's. The
 // permissions that depend on it are in auth/authorize.ts.
 
-import type { ByteString } from "../../../lib/byte-string.ts";
+import type { ByteString } from "../../../../lib/bytes/byte-string.ts";
 import type { Principal } from "../auth/auth-command.ts";
 import { type AuthStore, rootName } from "../auth/auth-store.ts";
 import type { AuthState } from "../auth/authorize.ts";

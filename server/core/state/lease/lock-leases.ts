@@ -1,6 +1,6 @@
 // Recognizes the leases of locks, which a restore and `--force-new-cluster` revoke whatever their TTL.
 
-import type { ByteString } from "../../../lib/byte-string.ts";
+import type { ByteString } from "../../../../lib/bytes/byte-string.ts";
 import type { Backend } from "../../storage/backend.ts";
 import { decodeKeyValue } from "../mvcc/key-value.ts";
 import { decodeEventRow } from "../mvcc/record.ts";

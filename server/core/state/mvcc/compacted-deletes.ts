@@ -5,7 +5,7 @@
 //     compactedDeletes       := for each mark: revision (6 bytes), then `first` and `last`, each after a length byte.
 //                               `last` is empty if it equals `first`.
 //     compactedDeletesState  := `State` as JSON
-import { type ByteString, byteStringFrom, bytesOf, writeByteString } from "../../../lib/byte-string.ts";
+import { type ByteString, byteStringFrom, bytesOf, writeByteString } from "../../../../lib/bytes/byte-string.ts";
 import type { Backend } from "../../storage/backend.ts";
 import { decodeCheckedRow, encodeCheckedRow } from "../checked-row.ts";
 import type { KeyRange } from "../key-range.ts";

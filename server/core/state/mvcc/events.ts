@@ -1,5 +1,5 @@
 // The event types that the MVCC store delivers to watchers.
-import type { ByteString } from "../../../lib/byte-string.ts";
+import type { ByteString } from "../../../../lib/bytes/byte-string.ts";
 import type { StoredEvent } from "./record.ts";
 
 /** A put or delete of one key. */

@@ -2,7 +2,7 @@
 // byte is encoded as 00 FF, and 00 01 terminates the key.
 //
 //     "a" + 5  ->  61 00 01 05        sorts before        "a\0" + 2  ->  61 00 FF 00 01 02
-import type { ByteString } from "../../../lib/byte-string.ts";
+import type { ByteString } from "../../../../lib/bytes/byte-string.ts";
 
 const terminator = "\0\x01";
 

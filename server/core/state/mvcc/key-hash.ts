@@ -9,9 +9,9 @@
 // versions that are live at the hashed revision R are included. If no key exists at R, the versions that were live at C
 // are included instead. Deletes up to C are never included.
 
-import type { ByteString } from "../../../lib/byte-string.ts";
-import { crc32c } from "../../../lib/crc32c.ts";
-import { putUint32, putUint48, varintLength } from "../../../lib/wire/wire-put.ts";
+import type { ByteString } from "../../../../lib/bytes/byte-string.ts";
+import { crc32c } from "../../../../lib/bytes/crc32c.ts";
+import { putUint32, putUint48, varintLength } from "../../../../lib/bytes/wire-put.ts";
 import type { RowCursor, RowSpan } from "../../storage/backend.ts";
 import { CorruptRecordError } from "../errors.ts";
 import type { Steps, WorkBudget } from "../work-budget.ts";

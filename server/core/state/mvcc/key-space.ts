@@ -17,8 +17,8 @@ import {
   uint48FromByteString,
   uint48ToByteString,
   writeByteString,
-} from "../../../lib/byte-string.ts";
-import { crc32OfByteString } from "../../../lib/crc32.ts";
+} from "../../../../lib/bytes/byte-string.ts";
+import { crc32OfByteString } from "../../../../lib/bytes/crc32.ts";
 import type { Backend, TableReader } from "../../storage/backend.ts";
 import type { TableName } from "../../storage/tables.ts";
 import { CorruptRecordError } from "../errors.ts";

@@ -1,8 +1,8 @@
 // Accumulates the KeyValues of a response as encoded protobuf fields in a few large buffers. One object per key would
 // survive several young-generation collections, and for 100,000 keys the resulting GC pause would exceed the time to
 // read them.
-import { type ByteString, writeByteString } from "../../../lib/byte-string.ts";
-import { putRange, putVarint, varintLength } from "../../../lib/wire/wire-put.ts";
+import { type ByteString, writeByteString } from "../../../../lib/bytes/byte-string.ts";
+import { putRange, putVarint, varintLength } from "../../../../lib/bytes/wire-put.ts";
 import type { RowSpan } from "../../storage/backend.ts";
 import type { WorkBudget } from "../work-budget.ts";
 import { type KeyValue, keyValueLength, putKeyValue } from "./key-value.ts";

@@ -1,9 +1,9 @@
 // Encodes mvccpb.KeyValue. Versions are stored in this format, so that a range copies them into the response without
 // decoding. The encoding is canonical (ascending field order, zero values omitted), so every member produces the same
 // bytes.
-import { type ByteString, byteStringFrom, writeByteString } from "../../../lib/byte-string.ts";
-import { putBytes, putVarint, putVarint64, varint64Length, varintLength } from "../../../lib/wire/wire-put.ts";
-import { WireReader } from "../../../lib/wire/wire-reader.ts";
+import { type ByteString, byteStringFrom, writeByteString } from "../../../../lib/bytes/byte-string.ts";
+import { putBytes, putVarint, putVarint64, varint64Length, varintLength } from "../../../../lib/bytes/wire-put.ts";
+import { WireReader } from "../../../../lib/bytes/wire-reader.ts";
 import type { RowSpan } from "../../storage/backend.ts";
 
 export interface KeyValue {

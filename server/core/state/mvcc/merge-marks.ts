@@ -1,6 +1,6 @@
 // Shrinks the summary of compacted deletes by merging neighboring marks. A merged mark covers both and has the later revision,
 // so any choice of merges is safe. The choice only decides which watches are cancelled although they have missed nothing.
-import { type ByteString, endOfPrefix } from "../../../lib/byte-string.ts";
+import { type ByteString, endOfPrefix } from "../../../../lib/bytes/byte-string.ts";
 import type { TableReader } from "../../storage/backend.ts";
 import type { Steps } from "../work-budget.ts";
 

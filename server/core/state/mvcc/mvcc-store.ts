@@ -12,9 +12,9 @@
 // in `history` that was superseded after 5. Physical compaction ("sweeping") to revision 9 scans the events up to 9 and
 // removes the versions they superseded, so its cost does not depend on the size of the store.
 
-import { assert } from "../../../lib/assert.ts";
-import type { ByteString } from "../../../lib/byte-string.ts";
-import { uint48FromByteString } from "../../../lib/byte-string.ts";
+import { assert } from "../../../../lib/assert.ts";
+import type { ByteString } from "../../../../lib/bytes/byte-string.ts";
+import { uint48FromByteString } from "../../../../lib/bytes/byte-string.ts";
 import type { Backend, Row, RowSpan } from "../../storage/backend.ts";
 import { CorruptRecordError, StateError } from "../errors.ts";
 import type { KeyInterval, KeyRange } from "../key-range.ts";

@@ -2,7 +2,7 @@
 // so counting them each time would make a paginated read quadratic.
 //
 // The keys at a finished revision never change, so no write, delete or compaction invalidates an entry.
-import type { ByteString } from "../../../lib/byte-string.ts";
+import type { ByteString } from "../../../../lib/bytes/byte-string.ts";
 
 const maxBytes = 128 * 1024;
 /** Estimated memory of an entry without its name. */

@@ -1,6 +1,6 @@
 // Scans a key range at a fixed revision. The scan can run in steps, with commands applied in between. It reads only the
 // `current` table until the store advances, and then merges in superseded versions from `history`.
-import { type ByteString, uint48FromByteString, uint48ToByteString } from "../../../lib/byte-string.ts";
+import { type ByteString, uint48FromByteString, uint48ToByteString } from "../../../../lib/bytes/byte-string.ts";
 import type { TableReader } from "../../storage/backend.ts";
 import { CorruptRecordError } from "../errors.ts";
 import type { KeyInterval } from "../key-range.ts";

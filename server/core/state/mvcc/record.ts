@@ -6,10 +6,10 @@
 //
 // The checksum of a version row also covers the user key and, in `history`, the superseding revision. That of an event
 // row also covers the table key, and is little-endian so that the row can be verified in one pass (see `crc32Residue`).
-import { asBuffer, type ByteString, byteStringFrom, uint48ToByteString } from "../../../lib/byte-string.ts";
-import { crc32, crc32OfByteString, crc32Residue } from "../../../lib/crc32.ts";
-import { readUint32, readUint48 } from "../../../lib/wire/wire-get.ts";
-import { putUint32, putUint48 } from "../../../lib/wire/wire-put.ts";
+import { asBuffer, type ByteString, byteStringFrom, uint48ToByteString } from "../../../../lib/bytes/byte-string.ts";
+import { crc32, crc32OfByteString, crc32Residue } from "../../../../lib/bytes/crc32.ts";
+import { readUint32, readUint48 } from "../../../../lib/bytes/wire-get.ts";
+import { putUint32, putUint48 } from "../../../../lib/bytes/wire-put.ts";
 import type { RowSpace, RowSpan } from "../../storage/backend.ts";
 import { CorruptRecordError } from "../errors.ts";
 import { type KeyValue, keyValueLength, putKeyValue } from "./key-value.ts";

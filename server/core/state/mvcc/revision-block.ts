@@ -7,9 +7,9 @@
 //
 // The numbers are sizes in bytes, and all other fields are varints. `time` is the difference to the previous record, or
 // Unix milliseconds in the first. Port 0 means that the address has none. This is an on-disk format.
-import { type ByteString, byteStringFrom, writeByteString } from "../../../lib/byte-string.ts";
-import { maxVarintBytes, putVarint } from "../../../lib/wire/wire-put.ts";
-import { WireReader } from "../../../lib/wire/wire-reader.ts";
+import { type ByteString, byteStringFrom, writeByteString } from "../../../../lib/bytes/byte-string.ts";
+import { maxVarintBytes, putVarint } from "../../../../lib/bytes/wire-put.ts";
+import { WireReader } from "../../../../lib/bytes/wire-reader.ts";
 
 /** The index of a cause is stored, so only append to this list. */
 const causes = ["request", "lease-expired", "lease-revoked"] as const;

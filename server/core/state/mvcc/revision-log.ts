@@ -4,7 +4,12 @@
 //     revisionLog/<last revision, 6 bytes> := a finished block (revision-block.ts)
 //     revisionLogHead                      := the open block, written at each flush
 //     revisionLogClock                     := `ClockState` as JSON, written at each flush
-import { type ByteString, endOfPrefix, uint48FromByteString, uint48ToByteString } from "../../../lib/byte-string.ts";
+import {
+  type ByteString,
+  endOfPrefix,
+  uint48FromByteString,
+  uint48ToByteString,
+} from "../../../../lib/bytes/byte-string.ts";
 import type { Backend } from "../../storage/backend.ts";
 import { decodeCheckedRow, encodeCheckedRow } from "../checked-row.ts";
 import { StateError } from "../errors.ts";

@@ -1,6 +1,6 @@
 // A position in the store's history. `main` counts write transactions, and `sub` counts the events within one, from 0.
 // Clients see only `main`. An empty store is at revision 1, so the first write has revision 2.
-import { type ByteString, uint32FromByteString, uint48FromByteString } from "../../../lib/byte-string.ts";
+import { type ByteString, uint32FromByteString, uint48FromByteString } from "../../../../lib/bytes/byte-string.ts";
 
 export interface Revision {
   readonly main: number;

@@ -1,7 +1,7 @@
 // The write transaction of one command. Its events share a main revision and get consecutive sub-revisions. Writes go
 // to the tables immediately, but the store's current revision advances only when the transaction ends.
-import { assert } from "../../../lib/assert.ts";
-import type { ByteString } from "../../../lib/byte-string.ts";
+import { assert } from "../../../../lib/assert.ts";
+import type { ByteString } from "../../../../lib/bytes/byte-string.ts";
 import type { Backend, RowSpace } from "../../storage/backend.ts";
 import type { CreateOrderCache } from "./create-order-cache.ts";
 import type { AppliedBatch, Event, EventBatch } from "./events.ts";

@@ -1,5 +1,5 @@
 // Measures stored keys. The size of a key is its length plus the length of its current value.
-import { type ByteString, endOfPrefix } from "../../../lib/byte-string.ts";
+import { type ByteString, endOfPrefix } from "../../../../lib/bytes/byte-string.ts";
 import { valueWithin } from "../mvcc/key-value.ts";
 import type { MvccStore } from "../mvcc/mvcc-store.ts";
 import type { KeyVersion } from "../mvcc/record.ts";

@@ -3,7 +3,7 @@
 //
 // A txn that moves a value to another key may use a reserve above the limit. A queue consumer claims an item that way,
 // which adds a small key, and could otherwise never drain a queue that has reached its quota.
-import { type ByteString, compareKeys, endOfPrefix } from "../../../lib/byte-string.ts";
+import { type ByteString, compareKeys, endOfPrefix } from "../../../../lib/bytes/byte-string.ts";
 import type { Command, DeleteRangeOperation, Operation, PutOperation } from "../command.ts";
 import { QuotaExceededError } from "../errors.ts";
 import { type KeyRange, rangeIncludes, startOf } from "../key-range.ts";

@@ -3,8 +3,8 @@
 //
 // A new quota counts the existing keys in `quota-count` entries, each of which advances a cursor by one page. Writes
 // below the cursor update the usage, and the count finds the others when it reaches them.
-import { type ByteString, endOfPrefix } from "../../../lib/byte-string.ts";
-import { lowerBound } from "../../../lib/collections/lower-bound.ts";
+import { type ByteString, endOfPrefix } from "../../../../lib/bytes/byte-string.ts";
+import { lowerBound } from "../../../../lib/collections/lower-bound.ts";
 import type { Backend } from "../../storage/backend.ts";
 import { decodeCheckedRow, encodeCheckedRow } from "../checked-row.ts";
 import type { QuotaCountCommand, QuotaSetCommand } from "../command.ts";

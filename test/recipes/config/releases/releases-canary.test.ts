@@ -1,9 +1,9 @@
 // Tests of canaries that are widened, or that instances join by their labels.
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { createDeferred } from "../../../../lib/async/abort.ts";
 import { ConfigReleases, openSession } from "../../../../recipes/index.ts";
 import { op } from "../../../../sdk/index.ts";
-import { createDeferred } from "../../../../sdk/internal/abort.ts";
 import { connectWithFaults } from "../../../support/faults.ts";
 import { eachTarget } from "../../support.ts";
 import { assertFails, beforeWrite, schemaFor, startInstance, startWith, waitForStatus } from "./releases-support.ts";

@@ -1,5 +1,6 @@
 // Tests of what instances do on their own: rolling back without a publisher, and surviving a deletion.
 import assert from "node:assert/strict";
+import { createDeferred } from "../../../../lib/async/abort.ts";
 import { ReleaseKeys } from "../../../../recipes/config/releases/release-layout.ts";
 import {
   ConfigReleases,
@@ -14,7 +15,6 @@ import {
   releaseVersions,
 } from "../../../../recipes/index.ts";
 import type { Client, StandardSchema } from "../../../../sdk/index.ts";
-import { createDeferred } from "../../../../sdk/internal/abort.ts";
 import { simulate } from "../../../support/simulation.ts";
 import { sleep } from "../../../support/wait.ts";
 import { assertFails, silent } from "./releases-support.ts";

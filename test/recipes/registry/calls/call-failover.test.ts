@@ -1,5 +1,6 @@
 // Tests of where calls by name go when instances are unreachable, or leave their zone short of capacity.
 import assert from "node:assert/strict";
+import { onAbort } from "../../../../lib/async/abort.ts";
 import { type LoadBalancingOptions, Registry, type Resolver } from "../../../../recipes/index.ts";
 import type { Attempt, AttemptLimits } from "../../../../recipes/registry/calls/attempt.ts";
 import {
@@ -7,7 +8,6 @@ import {
   type ServiceCallOptions,
   toCallPolicy,
 } from "../../../../recipes/registry/calls/service-caller.ts";
-import { onAbort } from "../../../../sdk/internal/abort.ts";
 import { rejection } from "../../../sdk/harness.ts";
 import { outage } from "../../../support/outage.ts";
 import { type Simulation, simulate } from "../../../support/simulation.ts";

@@ -1,6 +1,9 @@
 // Checks the share of the calls that each instance gets: for each strategy, lifetime of a caller, and kind of failure.
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { systemRandom } from "../../../../lib/random.ts";
+import { createRandom } from "../../../../lib/seeded-random.ts";
+import { systemClock } from "../../../../lib/time/timers.ts";
 import { Registry } from "../../../../recipes/index.ts";
 import type { AttemptEnd } from "../../../../recipes/registry/calls/attempt.ts";
 import {
@@ -10,9 +13,6 @@ import {
 } from "../../../../recipes/registry/calls/service-caller.ts";
 import type { ServiceEndpoint } from "../../../../recipes/registry/catalog/endpoint.ts";
 import { Balancer } from "../../../../recipes/registry/resolver/balancer.ts";
-import { systemClock } from "../../../../sdk/internal/clock.ts";
-import { systemRandom } from "../../../../sdk/internal/random.ts";
-import { createRandom } from "../../../../server/lib/random.ts";
 import { type Simulation, simulate } from "../../../support/simulation.ts";
 import { sleep } from "../../../support/wait.ts";
 import { listStrategy } from "../resolver/list-strategy.ts";

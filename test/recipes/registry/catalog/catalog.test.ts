@@ -3,8 +3,8 @@
 import assert from "node:assert/strict";
 import type { EventEmitter } from "node:events";
 import { test } from "node:test";
+import { inspectLeasedInstances } from "../../../../recipes/for-tools.ts";
 import { type Catalog, Registry } from "../../../../recipes/index.ts";
-import { inspectLeasedInstances } from "../../../../recipes/internal.ts";
 import { TimeoutError } from "../../../../sdk/index.ts";
 import { summarizeServices } from "../../../../tools/cli/service/summary.ts";
 import { rejection } from "../../../sdk/harness.ts";

@@ -2,10 +2,10 @@
 import assert from "node:assert/strict";
 import { after, test } from "node:test";
 import * as grpc from "@grpc/grpc-js";
+import { type Clock } from "../../../../lib/time/clock.ts";
+import { systemClock } from "../../../../lib/time/timers.ts";
 import { Registry, registerGrpcResolver } from "../../../../recipes/index.ts";
 import { maxStaleAfterCloseMs } from "../../../../recipes/registry/resolver/resolver.ts";
-import { type Clock } from "../../../../sdk/clock.ts";
-import { systemClock } from "../../../../sdk/internal/clock.ts";
 import { rejection } from "../../../sdk/harness.ts";
 import { TcpProxy } from "../../../support/tcp-proxy.ts";
 import { sleep, waitFor } from "../../../support/wait.ts";

@@ -1,8 +1,8 @@
 // Tests of persistent instances: their records, TTL checks and the elected health checker.
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { inspectLeasedInstances } from "../../../../recipes/for-tools.ts";
 import { Election, type PersistentCheck, Registry } from "../../../../recipes/index.ts";
-import { inspectLeasedInstances } from "../../../../recipes/internal.ts";
 import { changeState } from "../../../../recipes/registry/records/persistent-store.ts";
 import { type Client, connect, InvalidArgumentError } from "../../../../sdk/index.ts";
 import { waitFor } from "../../../support/wait.ts";

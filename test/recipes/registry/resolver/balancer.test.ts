@@ -1,14 +1,14 @@
 // Compares the balancer, which follows changes one by one, with a model that scans the whole list for each pick.
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { systemRandom } from "../../../../lib/random.ts";
+import { createRandom } from "../../../../lib/seeded-random.ts";
+import { systemClock } from "../../../../lib/time/timers.ts";
 import type { ServiceEndpoint } from "../../../../recipes/index.ts";
 import { Balancer } from "../../../../recipes/registry/resolver/balancer.ts";
 import { groupByZone } from "../../../../recipes/registry/resolver/locality.ts";
 import { OutlierDetector, type Verdict } from "../../../../recipes/registry/resolver/outlier-detection.ts";
 import type { LoadBalancingStrategy } from "../../../../recipes/registry/resolver/pick.ts";
-import { systemClock } from "../../../../sdk/internal/clock.ts";
-import { systemRandom } from "../../../../sdk/internal/random.ts";
-import { createRandom } from "../../../../server/lib/random.ts";
 
 const strategies = ["weighted", "leastPending", "consistentHash", "roundRobin", "random"] as const;
 const range = (length: number): number[] => Array.from({ length }, (_, index) => index);

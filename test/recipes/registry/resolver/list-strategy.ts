@@ -1,7 +1,8 @@
 // Drives the pool of a built-in strategy with whole lists, which is how tests state their cases.
+
+import type { Random } from "../../../../lib/random.ts";
 import { builtInPools } from "../../../../recipes/registry/resolver/pick.ts";
 import type { PickCandidate, Pool, Seat } from "../../../../recipes/registry/resolver/pool.ts";
-import type { Random } from "../../../../sdk/internal/random.ts";
 
 export type ListStrategy = <C extends PickCandidate>(
   candidates: readonly C[],

@@ -2,9 +2,9 @@
 // After an ejection, an instance gets one probe at a time, because a frozen one takes a whole timeout to fail again.
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { systemRandom } from "../../../../lib/random.ts";
 import { isUsable, OutlierDetector, type Verdict } from "../../../../recipes/registry/resolver/outlier-detection.ts";
 import type { PickCandidate } from "../../../../recipes/registry/resolver/pool.ts";
-import { systemRandom } from "../../../../sdk/internal/random.ts";
 import { type ListStrategy, listStrategy } from "./list-strategy.ts";
 
 const candidate = (key: string, weight = 1, pending = 0): PickCandidate => ({ key, weight, pending });

@@ -3,6 +3,7 @@
 import assert from "node:assert/strict";
 import { Session } from "node:inspector/promises";
 import { inspect } from "node:util";
+import { createRandom } from "../../../../lib/seeded-random.ts";
 import { type Catalog, Registry, type ResolverChange, type ServiceEndpoint } from "../../../../recipes/index.ts";
 import {
   membersOf,
@@ -12,7 +13,6 @@ import {
 import { encodeEndpoint } from "../../../../recipes/registry/records/endpoint-record.ts";
 import { toEntry } from "../../../../recipes/registry/records/registry-entry.ts";
 import { bytesCodec, type Client, op } from "../../../../sdk/index.ts";
-import { createRandom } from "../../../../server/lib/random.ts";
 import { simulate } from "../../../support/simulation.ts";
 import { sleep } from "../../../support/wait.ts";
 

@@ -1,7 +1,7 @@
 // The production CLI with signal-controlled failpoints. SIGUSR2 blocks the event loop for two seconds. SIGWINCH toggles
 // an extra 500 ms per WAL fsync. SIGIO moves the wall clock an hour forward or back, alternately.
-import type { DiskFile } from "../../../../server/lib/disk.ts";
-import { systemDisk } from "../../../../server/lib/system/system-disk.ts";
+import type { DiskFile } from "../../../../lib/files/disk.ts";
+import { systemDisk } from "../../../../lib/files/system-disk.ts";
 import { sleep } from "../../../support/wait.ts";
 
 const blockMs = 2000;

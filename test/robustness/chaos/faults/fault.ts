@@ -1,6 +1,6 @@
 // A fault is injected into a running cluster and then reverted: afterwards all processes run, the network and disks are
 // healthy, and the cluster has its original size.
-import type { Random } from "../../../../server/lib/random.ts";
+import type { Random } from "../../../../lib/seeded-random.ts";
 import type { Cluster, ClusterMember } from "../cluster/cluster.ts";
 import type { Oracle } from "../workload/oracle.ts";
 import type { Recorder } from "../workload/recorder.ts";

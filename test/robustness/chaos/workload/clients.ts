@@ -1,7 +1,7 @@
 // Closed-loop clients. Some use the SDK with all endpoints; the others use plain gRPC with one member at a time.
 
+import type { Random } from "../../../../lib/seeded-random.ts";
 import { type Client, connect } from "../../../../sdk/index.ts";
-import type { Random } from "../../../../server/lib/random.ts";
 import { sleep } from "../../../support/wait.ts";
 import type { Result, TxnStep } from "../../linearizability/operation.ts";
 import type { Cluster, ClusterMember } from "../cluster/cluster.ts";

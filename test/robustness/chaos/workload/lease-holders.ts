@@ -1,6 +1,6 @@
 // Lease clients. Each grants a lease, attaches a key, renews it through random members, and then revokes it or lets it
 // expire. The deletion of the key marks the end of the lease.
-import type { Random } from "../../../../server/lib/random.ts";
+import type { Random } from "../../../../lib/seeded-random.ts";
 import { sleep } from "../../../support/wait.ts";
 import type { LeaseRecord } from "../../linearizability/lease-check.ts";
 import type { Cluster } from "../cluster/cluster.ts";

@@ -1,5 +1,5 @@
 // Generates random requests. The key space is small to create contention, and values are unique to identify each write.
-import type { Random } from "../../../../server/lib/random.ts";
+import type { Random } from "../../../../lib/seeded-random.ts";
 import type { Compare, Keys, KeyValue, TxnStep } from "../../linearizability/operation.ts";
 
 const maxKeys = 24;

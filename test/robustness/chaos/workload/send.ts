@@ -1,8 +1,8 @@
 // Sends requests through the SDK, whose outcome classification is trusted and thereby tested, or through plain gRPC,
 // where only known rejections count as not applied.
 
+import { rpcMethods } from "../../../../sdk/for-recipes.ts";
 import { type Client, QuorateError } from "../../../../sdk/index.ts";
-import { rpcMethods } from "../../../../sdk/internal.ts";
 import type { WireClient } from "../../../compat/conformance/wire-client.ts";
 import type { Refusal, Request } from "../../linearizability/operation.ts";
 import type { Answer } from "./recorder.ts";

@@ -1,7 +1,8 @@
 // Watches all keys from the first revision and records the responses. If a member stops responding or cancels the
 // watch, it resumes on another member.
+
+import type { Random } from "../../../../lib/seeded-random.ts";
 import { WatchCreateRequest, type WatchResponse as WireWatchResponse } from "../../../../proto/gen/etcdserverpb/rpc.ts";
-import type { Random } from "../../../../server/lib/random.ts";
 import type { WireStream } from "../../../compat/conformance/wire-client.ts";
 import { sleep } from "../../../support/wait.ts";
 import type { RevisionChanges } from "../../linearizability/operation.ts";

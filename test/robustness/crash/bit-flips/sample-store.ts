@@ -1,13 +1,13 @@
 // A store with rows of every kind, and the queries whose answers must not depend on its damage.
 import { join } from "node:path";
+import { silentLogger } from "../../../../lib/log/logger.ts";
+import { noMetrics } from "../../../../lib/metrics.ts";
+import { systemClock } from "../../../../lib/time/system-clock.ts";
 import type { Command, RangeOperation } from "../../../../server/core/state/command.ts";
 import type { KeyRange } from "../../../../server/core/state/key-range.ts";
 import { StateMachine } from "../../../../server/core/state/state-machine.ts";
 import { BufferedBackend } from "../../../../server/core/storage/buffered-backend.ts";
 import { LmdbStore } from "../../../../server/core/storage/lmdb-store.ts";
-import { silentLogger } from "../../../../server/lib/logger.ts";
-import { noMetrics } from "../../../../server/lib/metrics/metrics.ts";
-import { systemClock } from "../../../../server/lib/system/system-clock.ts";
 import { systemEnv } from "../../../../server/lifecycle/system-env.ts";
 import { finish, readAll } from "../../../server/core/state/finish.ts";
 

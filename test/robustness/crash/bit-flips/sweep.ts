@@ -3,7 +3,7 @@ import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { createInterface } from "node:readline";
 import { fileURLToPath } from "node:url";
-import type { Random } from "../../../../server/lib/random.ts";
+import type { Random } from "../../../../lib/seeded-random.ts";
 import { launchNode, type TestProcess } from "../../../support/process.ts";
 import { createSampleStore } from "./sample-store.ts";
 import type { Report, Trial } from "./trial.ts";

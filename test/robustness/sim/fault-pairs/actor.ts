@@ -1,8 +1,8 @@
 // A client in a process of its own, with what it has left running.
 import { getEventListeners } from "node:events";
+import type { Clock } from "../../../../lib/time/clock.ts";
 import { defaultSession, type Session } from "../../../../recipes/index.ts";
 import { sessionsOf } from "../../../../recipes/session/session-source.ts";
-import type { Clock } from "../../../../sdk/clock.ts";
 import { Client } from "../../../../sdk/index.ts";
 import type { Dial } from "../../../../sdk/internal/transport.ts";
 import { startProcess } from "../recipes/app.ts";

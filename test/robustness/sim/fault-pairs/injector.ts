@@ -3,9 +3,10 @@
 // A case is a list of choices in the order in which they take effect. `3:lost` is a fault of the third request. `3@7`
 // makes that request arrive after all, at the seventh step. Runs are deterministic, so a run with one more choice is the
 // same up to that choice.
+
+import { createDeferred } from "../../../../lib/async/abort.ts";
 import { LeaseKeepAliveRequest, WatchRequest, WatchResponse } from "../../../../proto/gen/etcdserverpb/rpc.ts";
 import { CallFailure, grpcStatus } from "../../../../sdk/connection/grpc-status.ts";
-import { createDeferred } from "../../../../sdk/internal/abort.ts";
 import type { Dial, PendingCall, UnaryRequest } from "../../../../sdk/internal/transport.ts";
 import type { Actor } from "./actor.ts";
 import { canWrite, describeRequest, wouldWrite } from "./requests.ts";

@@ -1,6 +1,6 @@
 // Runs one scenario with one list of choices, and checks that nothing is left: rule 4.
 import { getEventListeners } from "node:events";
-import { sharedProcessRef, systemClock } from "../../../../sdk/internal/clock.ts";
+import { sharedProcessRef, systemClock } from "../../../../lib/time/timers.ts";
 import { runIsolated } from "../recipes/app.ts";
 import { Actor } from "./actor.ts";
 import { type Context, lockPrefix } from "./call.ts";

@@ -1,4 +1,6 @@
 // Short uses of each recipe. The number of cases grows with the square of the subject's requests, so each has few.
+
+import { createDeferred } from "../../../../lib/async/abort.ts";
 import {
   acquireLocks,
   Election,
@@ -13,7 +15,6 @@ import {
   Semaphore,
 } from "../../../../recipes/index.ts";
 import { type Client, op } from "../../../../sdk/index.ts";
-import { createDeferred } from "../../../../sdk/internal/abort.ts";
 import type { Actor } from "./actor.ts";
 import { Call, type Context, lockPrefix } from "./call.ts";
 import { shardScenarios } from "./shards.ts";

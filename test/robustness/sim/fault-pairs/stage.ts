@@ -1,7 +1,8 @@
 // The cluster of one case. It has one member and constant latencies, because only the client's requests have faults.
+
+import { createRandom } from "../../../../lib/seeded-random.ts";
 import { CallFailure } from "../../../../sdk/connection/grpc-status.ts";
 import type { UnaryRequest } from "../../../../sdk/internal/transport.ts";
-import { createRandom } from "../../../../server/lib/random.ts";
 import { statusOfError } from "../../../../server/transport/grpc/grpc-status.ts";
 import { drawFaultProfile, type FaultProfile, forRecipes } from "../fault-profile.ts";
 import { ClientNetwork } from "../recipes/client-network.ts";

@@ -2,9 +2,9 @@
 import { AsyncLocalStorage } from "node:async_hooks";
 import { syncBuiltinESMExports } from "node:module";
 import os from "node:os";
+import type { Random } from "../../../../lib/seeded-random.ts";
+import { sharedProcessRef, systemClock } from "../../../../lib/time/timers.ts";
 import { Client, type ClientOptions, QuorateError } from "../../../../sdk/index.ts";
-import { sharedProcessRef, systemClock } from "../../../../sdk/internal/clock.ts";
-import type { Random } from "../../../../server/lib/random.ts";
 import { Faults } from "../../../support/faults.ts";
 import type { Change } from "../../linearizability/operation.ts";
 import type { SimCluster } from "../sim-cluster.ts";

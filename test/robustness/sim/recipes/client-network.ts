@@ -2,11 +2,14 @@
 // it, and the members answer with their production services.
 
 import { ServerError } from "nice-grpc-common";
+import { onAbort } from "../../../../lib/async/abort.ts";
+import { silentLogger as logger } from "../../../../lib/log/logger.ts";
+import { noMetrics as metrics } from "../../../../lib/metrics.ts";
+import type { Random } from "../../../../lib/seeded-random.ts";
 import { TxnResponse } from "../../../../proto/gen/etcdserverpb/rpc.ts";
 import { waitMethod } from "../../../../sdk/call/methods.ts";
 import { CallFailure, grpcStatus } from "../../../../sdk/connection/grpc-status.ts";
 import { Pipeline, pipelinePath } from "../../../../sdk/connection/pipeline.ts";
-import { onAbort } from "../../../../sdk/internal/abort.ts";
 import type {
   Connect,
   Dial,
@@ -16,9 +19,6 @@ import type {
   UnaryRequest,
 } from "../../../../sdk/internal/transport.ts";
 import { Snapshots } from "../../../../server/backup/snapshots.ts";
-import { silentLogger as logger } from "../../../../server/lib/logger.ts";
-import { noMetrics as metrics } from "../../../../server/lib/metrics/metrics.ts";
-import type { Random } from "../../../../server/lib/random.ts";
 import { beginHistory } from "../../../../server/lifecycle/bootstrap/publish.ts";
 import { createAuthComponents } from "../../../../server/services/auth/auth-components.ts";
 import { Passwords } from "../../../../server/services/auth/passwords.ts";

@@ -1,8 +1,8 @@
 // One run of the recipes scenario: three application hosts run the SDK and the recipes against three members, while
 // both sides and the network between them fail. Then the faults end, and each workload verifies its guarantees.
 import { crc32 } from "node:zlib";
+import { createRandom, type Random } from "../../../../lib/seeded-random.ts";
 import { QuorateError } from "../../../../sdk/index.ts";
-import { createRandom, type Random } from "../../../../server/lib/random.ts";
 import { endFaults } from "../convergence.ts";
 import { drawFaultProfile, forRecipes } from "../fault-profile.ts";
 import { type RunResult, SimCluster } from "../sim-cluster.ts";

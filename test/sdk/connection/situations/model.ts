@@ -1,9 +1,10 @@
 // A model of a cluster as a client sees it. Unlike the simulator's members, these can be put in any condition at once, and
 // respond in the same way whatever else the client does, so that two versions of the client can be compared.
+
+import { onAbort } from "../../../../lib/async/abort.ts";
 import { MemberListResponse, RangeResponse, StatusResponse } from "../../../../proto/gen/etcdserverpb/rpc.ts";
 import { LineageResponse } from "../../../../proto/gen/quoratepb/lineage.ts";
 import type { CallFailure } from "../../../../sdk/connection/grpc-status.ts";
-import { onAbort } from "../../../../sdk/internal/abort.ts";
 import type { Dial, PendingCall, Transport, UnaryRequest } from "../../../../sdk/internal/transport.ts";
 import type { Scheduler } from "../../../robustness/sim/scheduler.ts";
 import type { Condition, Situation } from "./situation.ts";

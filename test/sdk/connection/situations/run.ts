@@ -1,6 +1,6 @@
 // Runs a client that reads continuously through a situation, in virtual time, and measures how it fares.
 
-import type { Clock } from "../../../../sdk/clock.ts";
+import type { Clock } from "../../../../lib/time/clock.ts";
 import type { CallFailure } from "../../../../sdk/connection/grpc-status.ts";
 import type { Client, ClientOptions, QuorateError } from "../../../../sdk/index.ts";
 import { Scheduler } from "../../../robustness/sim/scheduler.ts";

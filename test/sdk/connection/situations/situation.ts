@@ -1,6 +1,7 @@
 // Generates situations in which a client must choose a member: a topology, and the conditions of the members over time.
+
+import { createRandom, type Random } from "../../../../lib/seeded-random.ts";
 import type { LoadBalancingPolicy } from "../../../../sdk/options.ts";
-import { createRandom, type Random } from "../../../../server/lib/random.ts";
 
 /**
  * - `down` refuses connections and resets the open ones. `draining` does too, after the calls in flight.

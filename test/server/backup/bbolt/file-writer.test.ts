@@ -1,9 +1,9 @@
 // Round-trips random rows through the bbolt writer and reader, and checks bbolt's page invariants.
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { createRandom, type Random } from "../../../../lib/seeded-random.ts";
 import { BboltReader } from "../../../../server/backup/bbolt/file-reader.ts";
 import { elementBytes, pageFlags, pageHeaderBytes } from "../../../../server/backup/bbolt/page-layout.ts";
-import { createRandom, type Random } from "../../../../server/lib/random.ts";
 import { fileOf, writtenFile } from "./memory-file.ts";
 
 interface Row {

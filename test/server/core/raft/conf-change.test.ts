@@ -2,10 +2,10 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { inspect } from "node:util";
+import { createRandom } from "../../../../lib/seeded-random.ts";
 import { type ConfChange, changeConfiguration } from "../../../../server/core/raft/conf-change.ts";
 import { decodeConfChange, encodeConfChange } from "../../../../server/core/raft/conf-change-codec.ts";
 import { type ConfState, emptyConfState, noBytes } from "../../../../server/core/raft/types.ts";
-import { createRandom } from "../../../../server/lib/random.ts";
 import { seedFromEnvironment } from "../../../support/seed.ts";
 
 /** Whether the two lists have disjoint majorities. */

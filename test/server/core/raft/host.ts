@@ -1,6 +1,7 @@
 // An in-memory application for one RawNode. The test controls when saves become durable, when entries are applied and
 // what survives a crash. Outgoing messages collect in `outgoing`.
 import assert from "node:assert/strict";
+import { createRandom, type Random } from "../../../../lib/seeded-random.ts";
 import { membersOf } from "../../../../server/core/raft/conf-change.ts";
 import { decodeConfChange } from "../../../../server/core/raft/conf-change-codec.ts";
 import type { RaftOptions } from "../../../../server/core/raft/config.ts";
@@ -15,7 +16,6 @@ import {
   type RoleState,
   type SnapshotMeta,
 } from "../../../../server/core/raft/types.ts";
-import { createRandom, type Random } from "../../../../server/lib/random.ts";
 import { MemoryLog } from "./memory-log.ts";
 
 /** A member's applied state. It survives a crash only if flushed. */

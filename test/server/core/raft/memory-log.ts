@@ -1,5 +1,6 @@
 // An in-memory `LogReader` for tests and the simulator. It follows the rules of `Save`. Not for production use.
 
+import { assert } from "../../../../lib/assert.ts";
 import type { LogGap, LogReader } from "../../../../server/core/raft/log-reader.ts";
 import type { Save } from "../../../../server/core/raft/ready.ts";
 import {
@@ -11,7 +12,6 @@ import {
   noEntryId,
   type SnapshotMeta,
 } from "../../../../server/core/raft/types.ts";
-import { assert } from "../../../../server/lib/assert.ts";
 
 export class MemoryLog implements LogReader {
   // `#entries[i]` has index `#compacted.index + 1 + i`.

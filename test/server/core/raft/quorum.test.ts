@@ -1,9 +1,9 @@
 // Checks majorities against naive implementations, on random inputs.
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { createRandom } from "../../../../lib/seeded-random.ts";
 import { majorityReached, majorityVote } from "../../../../server/core/raft/quorum.ts";
 import type { MemberId } from "../../../../server/core/raft/types.ts";
-import { createRandom } from "../../../../server/lib/random.ts";
 import { seedFromEnvironment } from "../../../support/seed.ts";
 
 const byId = (a: MemberId, b: MemberId): number => (a < b ? -1 : a > b ? 1 : 0);

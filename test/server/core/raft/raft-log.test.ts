@@ -1,12 +1,12 @@
 // Model-based tests of RaftLog and Inflights, and validation of the options.
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { createRandom } from "../../../../lib/seeded-random.ts";
 import { bootstrapSnapshot, resolveOptions } from "../../../../server/core/raft/config.ts";
 import { Inflights } from "../../../../server/core/raft/inflights.ts";
 import { RaftLog } from "../../../../server/core/raft/raft-log.ts";
 import type { Save } from "../../../../server/core/raft/ready.ts";
 import { type Entry, entrySizeBytes } from "../../../../server/core/raft/types.ts";
-import { createRandom } from "../../../../server/lib/random.ts";
 import { seedFromEnvironment } from "../../../support/seed.ts";
 import { MemoryLog } from "./memory-log.ts";
 import { entry } from "./rule.ts";

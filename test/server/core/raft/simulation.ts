@@ -1,11 +1,11 @@
 // A seeded simulation of a cluster with message loss, duplication and reordering, slow disks, crashes, partitions,
 // membership changes and compaction. After the fault phase, everything is healed and the members must converge.
 import assert from "node:assert/strict";
+import { createRandom, type Random } from "../../../../lib/seeded-random.ts";
 import { membersOf } from "../../../../server/core/raft/conf-change.ts";
 import { bootstrapSnapshot, type RaftOptions } from "../../../../server/core/raft/config.ts";
 import type { Message } from "../../../../server/core/raft/message.ts";
 import { type MemberId, noBytes, type SnapshotMeta } from "../../../../server/core/raft/types.ts";
-import { createRandom, type Random } from "../../../../server/lib/random.ts";
 import { Host } from "./host.ts";
 import { draw, Oracle } from "./oracle.ts";
 

@@ -1,8 +1,8 @@
 // Rules for snapshots (Raft §7), proposal forwarding and invalid messages.
 import assert from "node:assert/strict";
+import { createRandom } from "../../../../lib/seeded-random.ts";
 import type { Message } from "../../../../server/core/raft/message.ts";
 import type { MemberId } from "../../../../server/core/raft/types.ts";
-import { createRandom } from "../../../../server/lib/random.ts";
 import { seedFromEnvironment } from "../../../support/seed.ts";
 import { Group } from "./group.ts";
 import { alone, append, encode, entriesOf, entry, id, lead, message, type Rule, rule, take, termsOf } from "./rule.ts";

@@ -1,12 +1,12 @@
 // Admission control, at and just below each limit.
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { silentLogger } from "../../../../lib/log/logger.ts";
 import { Admission } from "../../../../server/core/replica/proposals/admission.ts";
 import type { Command } from "../../../../server/core/state/command.ts";
 import { StateMachine } from "../../../../server/core/state/state-machine.ts";
 import { BufferedBackend } from "../../../../server/core/storage/buffered-backend.ts";
 import { MemoryStore } from "../../../../server/core/storage/memory-store.ts";
-import { silentLogger } from "../../../../server/lib/logger.ts";
 
 const mebibyte = 1024 * 1024;
 const flags = { lease: 0n, wantsPrevious: false, ignoresValue: false, ignoresLease: false };

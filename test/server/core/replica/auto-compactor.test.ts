@@ -1,14 +1,14 @@
 // The auto-compaction schedule, on a fake clock.
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { silentLogger } from "../../../../lib/log/logger.ts";
+import { noMetrics } from "../../../../lib/metrics.ts";
 import { ReplicaError } from "../../../../server/core/replica/errors.ts";
 import {
   type AutoCompaction,
   AutoCompactor,
   type CompactorState,
 } from "../../../../server/core/replica/maintenance/auto-compactor.ts";
-import { silentLogger } from "../../../../server/lib/logger.ts";
-import { noMetrics } from "../../../../server/lib/metrics/metrics.ts";
 import { VirtualClock } from "../../../support/virtual-clock.ts";
 
 const minuteMs = 60_000;

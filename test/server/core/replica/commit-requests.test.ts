@@ -1,10 +1,10 @@
 // The leader holds back a commit index for the next append. A follower's watchers must not wait for that.
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { WireReader } from "../../../../lib/bytes/wire-reader.ts";
+import { createRandom, type Random } from "../../../../lib/seeded-random.ts";
 import { type RequestOp, TxnRequest } from "../../../../proto/gen/etcdserverpb/rpc.ts";
 import { decodeTxn } from "../../../../server/core/state/request-codec.ts";
-import { createRandom, type Random } from "../../../../server/lib/random.ts";
-import { WireReader } from "../../../../server/lib/wire/wire-reader.ts";
 import { searchSeed } from "../../../support/seed.ts";
 import { World, type WorldMember } from "./world.ts";
 

@@ -1,9 +1,9 @@
 // When a volume counts as full, and when its reserve file exists.
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { silentLogger } from "../../../../lib/log/logger.ts";
+import { createRandom } from "../../../../lib/seeded-random.ts";
 import { DiskSpace } from "../../../../server/core/replica/disk-space.ts";
-import { silentLogger } from "../../../../server/lib/logger.ts";
-import { createRandom } from "../../../../server/lib/random.ts";
 import { MemoryDisk } from "../../../../server/testing/memory-disk.ts";
 import { VirtualClock } from "../../../support/virtual-clock.ts";
 

@@ -2,10 +2,10 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setImmediate as nextTurn } from "node:timers/promises";
-import type { Clock } from "../../../../sdk/clock.ts";
+import { noMetrics } from "../../../../lib/metrics.ts";
+import type { Clock } from "../../../../lib/time/clock.ts";
 import { KeyHashes } from "../../../../server/core/replica/maintenance/key-hashes.ts";
 import { isAbortError } from "../../../../server/lib/abort.ts";
-import { noMetrics } from "../../../../server/lib/metrics/metrics.ts";
 import { ManualClock } from "../../transport/support/memory-link.ts";
 import { inTurn, World, type WorldMember } from "./world.ts";
 

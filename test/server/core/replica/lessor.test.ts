@@ -1,14 +1,14 @@
 // Leases never expire early and do expire eventually, across leader changes and process pauses.
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { silentLogger } from "../../../../lib/log/logger.ts";
+import { noMetrics } from "../../../../lib/metrics.ts";
 import { ReplicaError } from "../../../../server/core/replica/errors.ts";
 import { Lessor } from "../../../../server/core/replica/lessor.ts";
 import { LeaseStore } from "../../../../server/core/state/lease/lease-store.ts";
 import { KeySpace } from "../../../../server/core/state/mvcc/key-space.ts";
 import { BufferedBackend } from "../../../../server/core/storage/buffered-backend.ts";
 import { MemoryStore } from "../../../../server/core/storage/memory-store.ts";
-import { silentLogger } from "../../../../server/lib/logger.ts";
-import { noMetrics } from "../../../../server/lib/metrics/metrics.ts";
 import { VirtualClock } from "../../../support/virtual-clock.ts";
 
 const electionTimeoutMs = 1000;

@@ -1,6 +1,7 @@
 // Which proposals are retried or held, and that none is applied twice.
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { noMetrics } from "../../../../lib/metrics.ts";
 import type { Message } from "../../../../server/core/raft/message.ts";
 import type { ProposeOutcome } from "../../../../server/core/raft/raw-node.ts";
 import type { Entry, RoleState } from "../../../../server/core/raft/types.ts";
@@ -8,7 +9,6 @@ import { ProposalRoute } from "../../../../server/core/replica/proposals/route.t
 import { ProposalTable } from "../../../../server/core/replica/proposals/table.ts";
 import type { Command } from "../../../../server/core/state/command.ts";
 import type { ProposalId } from "../../../../server/core/state/command-codec.ts";
-import { noMetrics } from "../../../../server/lib/metrics/metrics.ts";
 import { VirtualClock } from "../../../support/virtual-clock.ts";
 
 const command: Command = { kind: "compact", revision: 5, isPhysical: false };

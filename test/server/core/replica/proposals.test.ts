@@ -1,9 +1,9 @@
 // The outcomes that waiters of pending proposals receive.
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { noMetrics } from "../../../../lib/metrics.ts";
 import { ReplicaError } from "../../../../server/core/replica/errors.ts";
 import { outcomeOf, ProposalTable } from "../../../../server/core/replica/proposals/table.ts";
-import { noMetrics } from "../../../../server/lib/metrics/metrics.ts";
 import { VirtualClock } from "../../../support/virtual-clock.ts";
 
 const compaction = { kind: "compact", revision: 5, isPhysical: false } as const;

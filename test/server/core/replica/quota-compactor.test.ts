@@ -1,8 +1,8 @@
 // Early compaction on a slow member, whose store is refilled by writes through the others during each compaction.
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { silentLogger } from "../../../../lib/log/logger.ts";
 import { QuotaCompactor } from "../../../../server/core/replica/maintenance/quota-compactor.ts";
-import { silentLogger } from "../../../../server/lib/logger.ts";
 import { VirtualClock } from "../../../support/virtual-clock.ts";
 
 /** The quota is 100 bytes. Resolves with the error code of a delayed write, and whether the alarm was raised. */

@@ -1,8 +1,8 @@
 // Batching, retries and timeouts of linearizable reads.
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { noMetrics } from "../../../../lib/metrics.ts";
 import { ReadIndex } from "../../../../server/core/replica/read-index.ts";
-import { noMetrics } from "../../../../server/lib/metrics/metrics.ts";
 import { VirtualClock } from "../../../support/virtual-clock.ts";
 
 /** A ReadIndex with a fake Raft node. */

@@ -1,7 +1,7 @@
 // The timing of Raft ticks when timers fire late.
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { Clock } from "../../../../sdk/clock.ts";
+import type { Clock } from "../../../../lib/time/clock.ts";
 import { ReadyLoop, type ReadyLoopOptions } from "../../../../server/core/replica/ready-loop.ts";
 import { ManualClock } from "../../transport/support/memory-link.ts";
 

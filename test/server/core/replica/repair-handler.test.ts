@@ -1,9 +1,9 @@
 // The conditions under which the leader grants a repair. The simulator's repair scenario covers corrupt majorities.
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { silentLogger } from "../../../../lib/log/logger.ts";
 import { joinerSetting, putSetting, repairsSetting } from "../../../../server/core/replica/membership/records.ts";
 import { RepairHandler } from "../../../../server/core/replica/membership/repair-handler.ts";
-import { silentLogger } from "../../../../server/lib/logger.ts";
 import { World, type WorldMember } from "./world.ts";
 
 async function start(size: number) {

@@ -1,10 +1,10 @@
 // A StatefulSet of real replicas shrinks, in simulated time. test/e2e/deploy/chart.stress-test.ts does it on an API server.
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { repeat } from "../../../../sdk/internal/clock.ts";
+import type { Logger } from "../../../../lib/log/logger.ts";
+import { repeat } from "../../../../lib/time/timers.ts";
 import { ScaleDown } from "../../../../server/core/replica/membership/scale-down.ts";
 import { systemUser } from "../../../../server/core/state/auth/auth-command.ts";
-import type { Logger } from "../../../../server/lib/logger.ts";
 import { World, type WorldMember } from "./world.ts";
 
 /** The longest delay before a peer link dials again, and with that learns of a removal. */

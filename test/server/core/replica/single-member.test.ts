@@ -1,10 +1,10 @@
 // A single-member cluster, including disk failures and corruption.
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { WireReader } from "../../../../lib/bytes/wire-reader.ts";
 import { TxnRequest } from "../../../../proto/gen/etcdserverpb/rpc.ts";
 import { decodeTxn } from "../../../../server/core/state/request-codec.ts";
 import { StorageError } from "../../../../server/core/storage/backend.ts";
-import { WireReader } from "../../../../server/lib/wire/wire-reader.ts";
 import { World, type WorldMember } from "./world.ts";
 
 async function alone(settings: Parameters<typeof World.start>[1] = {}) {

@@ -1,10 +1,10 @@
 // Replicas whose links are slow or silent.
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { silentLogger } from "../../../../lib/log/logger.ts";
 import { Autopilot } from "../../../../server/core/replica/membership/autopilot.ts";
 import { joinerSetting, putSetting } from "../../../../server/core/replica/membership/records.ts";
 import { systemUser } from "../../../../server/core/state/auth/auth-command.ts";
-import { silentLogger } from "../../../../server/lib/logger.ts";
 import { World, type WorldMember } from "./world.ts";
 
 async function start(size = 3, settings: Parameters<typeof World.start>[1] = {}) {

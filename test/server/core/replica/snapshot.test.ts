@@ -1,9 +1,9 @@
 // Sending and installing snapshots while the cluster serves requests.
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { createRandom } from "../../../../lib/seeded-random.ts";
 import { tableNames } from "../../../../server/core/storage/tables.ts";
 import { type SnapshotFile, SnapshotStore } from "../../../../server/core/wal/snapshot-store.ts";
-import { createRandom } from "../../../../server/lib/random.ts";
 import { MemoryDisk } from "../../../../server/testing/memory-disk.ts";
 import { mutate } from "../../../robustness/mutation/mutate.ts";
 import { World, type WorldMember } from "./world.ts";

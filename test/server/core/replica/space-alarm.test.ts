@@ -1,9 +1,9 @@
 // The marker file that lets a member clear its own NOSPACE alarm after a restart.
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { systemDisk } from "../../../../lib/files/system-disk.ts";
+import { silentLogger } from "../../../../lib/log/logger.ts";
 import { SpaceAlarm } from "../../../../server/core/replica/space-alarm.ts";
-import { silentLogger } from "../../../../server/lib/logger.ts";
-import { systemDisk } from "../../../../server/lib/system/system-disk.ts";
 import { tempDir } from "../../../support/temp-dir.ts";
 
 test("the alarm for a full disk is proposed only after its marker is durable", async (t) => {

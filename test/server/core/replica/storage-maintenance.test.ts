@@ -1,10 +1,10 @@
 // Storage that maintains itself, on real LMDB: early compaction, the NOSPACE alarm and defragmentation.
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { systemDisk } from "../../../../lib/files/system-disk.ts";
 import { Election, Mutex, Queue } from "../../../../recipes/index.ts";
 import { type Client, connect } from "../../../../sdk/index.ts";
 import { LmdbStore } from "../../../../server/core/storage/lmdb-store.ts";
-import { systemDisk } from "../../../../server/lib/system/system-disk.ts";
 import { iterations } from "../../../support/iterations.ts";
 import { LocalCluster } from "../../../support/local-cluster.ts";
 import { waitFor } from "../../../support/wait.ts";

@@ -1,9 +1,9 @@
 // The warning about followers that exceed WAL retention.
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import type { Logger } from "../../../../lib/log/logger.ts";
+import { silentLogger } from "../../../../lib/log/logger.ts";
 import { WalRetention } from "../../../../server/core/replica/maintenance/wal-retention.ts";
-import type { Logger } from "../../../../server/lib/logger.ts";
-import { silentLogger } from "../../../../server/lib/logger.ts";
 import { VirtualClock } from "../../../support/virtual-clock.ts";
 
 /**

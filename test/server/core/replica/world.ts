@@ -1,6 +1,11 @@
 // A cluster of real replicas with in-memory disks, a shared fake clock and a partitionable in-memory network.
+
+import { WireReader } from "../../../../lib/bytes/wire-reader.ts";
+import { silentLogger } from "../../../../lib/log/logger.ts";
+import { noMetrics } from "../../../../lib/metrics.ts";
+import { createRandom } from "../../../../lib/seeded-random.ts";
+import type { Clock, Timer } from "../../../../lib/time/clock.ts";
 import { PutRequest } from "../../../../proto/gen/etcdserverpb/rpc.ts";
-import type { Clock, Timer } from "../../../../sdk/clock.ts";
 import type { Message, SnapshotMessage } from "../../../../server/core/raft/message.ts";
 import { ReplicaError } from "../../../../server/core/replica/errors.ts";
 import { maintenanceIntervals } from "../../../../server/core/replica/maintenance/maintenance-intervals.ts";
@@ -11,10 +16,6 @@ import type { ApplyOutcome } from "../../../../server/core/state/outcome.ts";
 import { decodePut } from "../../../../server/core/state/request-codec.ts";
 import type { StorageErrorCode } from "../../../../server/core/storage/backend.ts";
 import { createMemoryImage, MemoryStore } from "../../../../server/core/storage/memory-store.ts";
-import { silentLogger } from "../../../../server/lib/logger.ts";
-import { noMetrics } from "../../../../server/lib/metrics/metrics.ts";
-import { createRandom } from "../../../../server/lib/random.ts";
-import { WireReader } from "../../../../server/lib/wire/wire-reader.ts";
 import { toInitialMember } from "../../../../server/lifecycle/datadir/identity.ts";
 import { type MemberCore, type MemberCoreOptions, openMemberCore } from "../../../../server/member/core.ts";
 import type { PeerVerifier } from "../../../../server/peers/peer-verifier.ts";

@@ -2,6 +2,7 @@
 // individually instead of using ranges. Commands are applied by two state machines, one synchronous and one with
 // minimal steps, and both must reject exactly what the model rejects.
 import assert from "node:assert/strict";
+import type { Random } from "../../../../lib/seeded-random.ts";
 import { systemUser } from "../../../../server/core/state/auth/auth-command.ts";
 import { type AccessRequest, allows } from "../../../../server/core/state/auth/authorize.ts";
 import type { Permission } from "../../../../server/core/state/auth/user-role-codec.ts";
@@ -18,7 +19,6 @@ import { type ApplyOutcome, endedLeasesOf } from "../../../../server/core/state/
 import { StateMachine } from "../../../../server/core/state/state-machine.ts";
 import { BufferedBackend } from "../../../../server/core/storage/buffered-backend.ts";
 import { MemoryStore } from "../../../../server/core/storage/memory-store.ts";
-import type { Random } from "../../../../server/lib/random.ts";
 
 const characters = ["\0", "a", "b", "\xff"];
 /** Mixes keys that exceed the segment size with short ones. */

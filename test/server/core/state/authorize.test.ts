@@ -1,7 +1,7 @@
 // Compares RBAC authorization with a reference model that checks every key.
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { createRandom } from "../../../../server/lib/random.ts";
+import { createRandom } from "../../../../lib/seeded-random.ts";
 import { mutateEach } from "../../../robustness/mutation/mutate.ts";
 import { iterations } from "../../../support/iterations.ts";
 import { seedFromEnvironment } from "../../../support/seed.ts";

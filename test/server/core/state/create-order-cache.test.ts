@@ -1,10 +1,10 @@
 // Reads of a wait queue must return the same with and without the cache, whatever is applied between their steps.
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { createRandom } from "../../../../lib/seeded-random.ts";
 import type { Command, Operation, RangeOperation } from "../../../../server/core/state/command.ts";
 import { keyRangeOf } from "../../../../server/core/state/key-range.ts";
 import type { RangeResult } from "../../../../server/core/state/range-read.ts";
-import { createRandom } from "../../../../server/lib/random.ts";
 import { seedFromEnvironment } from "../../../support/seed.ts";
 import { readAll } from "./finish.ts";
 import { putOf, StoreBench } from "./store-bench.ts";

@@ -1,14 +1,14 @@
 // HashKV must match etcd's, regardless of logical and physical compaction.
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { crc32c, joinCrc32c } from "../../../../lib/bytes/crc32c.ts";
+import { createRandom } from "../../../../lib/seeded-random.ts";
 import type { Command } from "../../../../server/core/state/command.ts";
 import { type HashPoint, hashKeys } from "../../../../server/core/state/mvcc/key-hash.ts";
 import { StateMachine } from "../../../../server/core/state/state-machine.ts";
 import { WorkBudget } from "../../../../server/core/state/work-budget.ts";
 import { BufferedBackend } from "../../../../server/core/storage/buffered-backend.ts";
 import { MemoryStore } from "../../../../server/core/storage/memory-store.ts";
-import { crc32c, joinCrc32c } from "../../../../server/lib/crc32c.ts";
-import { createRandom } from "../../../../server/lib/random.ts";
 import { seedFromEnvironment } from "../../../support/seed.ts";
 import { EtcdBucket, plainCrc32c } from "./etcd-bucket.ts";
 import { NaiveStore } from "./naive-store.ts";

@@ -1,8 +1,8 @@
 // Compares the storage of long keys with a sorted array.
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { createRandom, type Random } from "../../../../lib/seeded-random.ts";
 import { escapedKeyEnd, escapeKey, unescapeKey } from "../../../../server/core/state/mvcc/key-escape.ts";
-import { createRandom, type Random } from "../../../../server/lib/random.ts";
 import { iterations } from "../../../support/iterations.ts";
 import { seedFromEnvironment } from "../../../support/seed.ts";
 import { finish } from "./finish.ts";

@@ -1,10 +1,10 @@
 // Large responses use a few buffers and are built in bounded steps.
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { createRandom } from "../../../../lib/seeded-random.ts";
 import { keyRangeOf } from "../../../../server/core/state/key-range.ts";
 import { KeyValueBlocks } from "../../../../server/core/state/mvcc/key-value-blocks.ts";
 import { WorkBudget } from "../../../../server/core/state/work-budget.ts";
-import { createRandom } from "../../../../server/lib/random.ts";
 import { seedFromEnvironment } from "../../../support/seed.ts";
 import { StoreBench } from "./store-bench.ts";
 

@@ -1,6 +1,6 @@
 // Model-based test of the state machine against a naive implementation.
 import { test } from "node:test";
-import { createRandom } from "../../../../server/lib/random.ts";
+import { createRandom } from "../../../../lib/seeded-random.ts";
 import { iterations } from "../../../support/iterations.ts";
 import { seedFromEnvironment } from "../../../support/seed.ts";
 import { StoreChecker } from "./store-checker.ts";

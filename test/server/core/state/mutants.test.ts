@@ -1,7 +1,7 @@
 // Mutation tests: the model-based test must detect bugs in incremental commands and reads.
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { createRandom } from "../../../../server/lib/random.ts";
+import { createRandom } from "../../../../lib/seeded-random.ts";
 import { mutateEach } from "../../../robustness/mutation/mutate.ts";
 
 const names = [

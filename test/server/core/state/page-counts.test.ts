@@ -1,10 +1,10 @@
 // The count of a page is derived from that of the previous page, and must equal a full count.
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { createRandom } from "../../../../lib/seeded-random.ts";
 import type { RangeOperation } from "../../../../server/core/state/command.ts";
 import { PageCounts } from "../../../../server/core/state/mvcc/page-counts.ts";
 import { keyOfKeyValue } from "../../../../server/core/state/mvcc/record.ts";
-import { createRandom } from "../../../../server/lib/random.ts";
 import { seedFromEnvironment } from "../../../support/seed.ts";
 import { readAll } from "./finish.ts";
 import { putOf, StoreBench } from "./store-bench.ts";

@@ -4,13 +4,13 @@
 // - `slow` runs commands in tiny steps, lets incremental deletes lag, and crashes,
 // - `lagging` skips entries and then installs a snapshot.
 import assert from "node:assert/strict";
+import type { Random } from "../../../../lib/seeded-random.ts";
 import type { Command, Compare, Operation, TxnOperation } from "../../../../server/core/state/command.ts";
 import type { ApplyOutcome } from "../../../../server/core/state/outcome.ts";
 import { StateMachine } from "../../../../server/core/state/state-machine.ts";
 import { BufferedBackend } from "../../../../server/core/storage/buffered-backend.ts";
 import { createMemoryImage, type MemoryImage, MemoryStore } from "../../../../server/core/storage/memory-store.ts";
 import { tableNames } from "../../../../server/core/storage/tables.ts";
-import type { Random } from "../../../../server/lib/random.ts";
 import { isInRange } from "./naive-store.ts";
 import { longKeys, RandomCommands, shortKeys } from "./random-commands.ts";
 

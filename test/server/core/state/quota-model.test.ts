@@ -1,11 +1,11 @@
 // Prefix quotas in the state machine: the model-based test, its mutants, and the reserve for moves.
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { createRandom } from "../../../../lib/seeded-random.ts";
 import type { Command, Operation } from "../../../../server/core/state/command.ts";
 import { StateMachine } from "../../../../server/core/state/state-machine.ts";
 import { BufferedBackend } from "../../../../server/core/storage/buffered-backend.ts";
 import { MemoryStore } from "../../../../server/core/storage/memory-store.ts";
-import { createRandom } from "../../../../server/lib/random.ts";
 import { mutateEach } from "../../../robustness/mutation/mutate.ts";
 import { iterations } from "../../../support/iterations.ts";
 import { seedFromEnvironment } from "../../../support/seed.ts";

@@ -1,6 +1,7 @@
 // Generates random commands over a small key set, so that they collide. It includes long keys, special bytes and keys
 // that are prefixes of each other.
 
+import type { Random } from "../../../../lib/seeded-random.ts";
 import type {
   Command,
   Compare,
@@ -10,7 +11,6 @@ import type {
 } from "../../../../server/core/state/command.ts";
 import { compareResults, sortOrders, sortTargets } from "../../../../server/core/state/command.ts";
 import type { KeyRange } from "../../../../server/core/state/key-range.ts";
-import type { Random } from "../../../../server/lib/random.ts";
 
 const long = (text: string, length: number): string => text.repeat(Math.ceil(length / text.length)).slice(0, length);
 

@@ -1,11 +1,11 @@
 // Incremental scans during concurrent writes: counts stay correct and steps stay bounded.
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { createRandom } from "../../../../lib/seeded-random.ts";
 import type { RangeOperation } from "../../../../server/core/state/command.ts";
 import { KeySpace } from "../../../../server/core/state/mvcc/key-space.ts";
 import { RangeScan } from "../../../../server/core/state/mvcc/range-scan.ts";
 import type { Row, TableReader } from "../../../../server/core/storage/backend.ts";
-import { createRandom } from "../../../../server/lib/random.ts";
 import { seedFromEnvironment } from "../../../support/seed.ts";
 import { counted } from "../storage/counted-cursor.ts";
 import { readAll } from "./finish.ts";

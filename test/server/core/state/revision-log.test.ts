@@ -1,6 +1,8 @@
 // The revision log, driven through the log encoding and the state machine.
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { endOfPrefix } from "../../../../lib/bytes/byte-string.ts";
+import { silentLogger } from "../../../../lib/log/logger.ts";
 import { DeleteRangeRequest, PutRequest, TxnRequest } from "../../../../proto/gen/etcdserverpb/rpc.ts";
 import { ClusterClock } from "../../../../server/core/replica/cluster-clock.ts";
 import { decodeEnvelope, encodeEnvelope, encodeInternalCommand } from "../../../../server/core/state/command-codec.ts";
@@ -10,8 +12,6 @@ import { scrub } from "../../../../server/core/state/scrub.ts";
 import { StateMachine } from "../../../../server/core/state/state-machine.ts";
 import { BufferedBackend } from "../../../../server/core/storage/buffered-backend.ts";
 import { MemoryStore } from "../../../../server/core/storage/memory-store.ts";
-import { endOfPrefix } from "../../../../server/lib/byte-string.ts";
-import { silentLogger } from "../../../../server/lib/logger.ts";
 import { finish } from "./finish.ts";
 
 const id = { proposer: 1, sequence: 1 };

@@ -1,6 +1,7 @@
 // The scrub must detect every corrupt row, and report nothing for a healthy store under writes.
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { createRandom } from "../../../../lib/seeded-random.ts";
 import { CorruptRecordError } from "../../../../server/core/state/errors.ts";
 import { putVersionRow, versionRowBytes } from "../../../../server/core/state/mvcc/record.ts";
 import { scrub } from "../../../../server/core/state/scrub.ts";
@@ -9,7 +10,6 @@ import { WorkBudget } from "../../../../server/core/state/work-budget.ts";
 import { BufferedBackend } from "../../../../server/core/storage/buffered-backend.ts";
 import { createMemoryImage, type MemoryImage, MemoryStore } from "../../../../server/core/storage/memory-store.ts";
 import { type TableName, tableNames } from "../../../../server/core/storage/tables.ts";
-import { createRandom } from "../../../../server/lib/random.ts";
 import { seedFromEnvironment } from "../../../support/seed.ts";
 import { finish } from "./finish.ts";
 import { StoreChecker } from "./store-checker.ts";

@@ -1,13 +1,13 @@
 // Sorted ranges must match a plain sort despite pruning, and run in bounded steps.
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { createRandom } from "../../../../lib/seeded-random.ts";
 import type { RangeOperation } from "../../../../server/core/state/command.ts";
 import { keyRangeOf } from "../../../../server/core/state/key-range.ts";
 import { decodeKeyValue, type KeyValue } from "../../../../server/core/state/mvcc/key-value.ts";
 import { KeyValueBlocks } from "../../../../server/core/state/mvcc/key-value-blocks.ts";
 import { orderInSteps } from "../../../../server/core/state/sort-in-steps.ts";
 import { WorkBudget } from "../../../../server/core/state/work-budget.ts";
-import { createRandom } from "../../../../server/lib/random.ts";
 import { seedFromEnvironment } from "../../../support/seed.ts";
 import { finish, readAll } from "./finish.ts";
 import { StoreBench } from "./store-bench.ts";

@@ -1,6 +1,7 @@
 // Runs the same random commands and reads against the state machine and the naive store, interleaved with physical
 // compactions, flushes and crashes, and asserts that they agree at every step. The watch model test builds on it.
 import assert from "node:assert/strict";
+import type { Random } from "../../../../lib/seeded-random.ts";
 import { KeyValue } from "../../../../proto/gen/mvccpb/kv.ts";
 import type { Command } from "../../../../server/core/state/command.ts";
 import { StateError } from "../../../../server/core/state/errors.ts";
@@ -13,7 +14,6 @@ import type { Backend } from "../../../../server/core/storage/backend.ts";
 import { BufferedBackend } from "../../../../server/core/storage/buffered-backend.ts";
 import { createMemoryImage, MemoryStore } from "../../../../server/core/storage/memory-store.ts";
 import type { tableNames } from "../../../../server/core/storage/tables.ts";
-import type { Random } from "../../../../server/lib/random.ts";
 import { finish, readAll } from "./finish.ts";
 import { NaiveError, type NaiveResult, NaiveStore, type NaiveVersion } from "./naive-store.ts";
 import { RandomCommands } from "./random-commands.ts";

@@ -1,11 +1,11 @@
 // Compares BufferedBackend with plain maps on each engine, under random operations, concurrent flushes and crashes.
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { createRandom, type Random } from "../../../../lib/seeded-random.ts";
 import { type Backend, type RowCount, type RowCursor, StorageError } from "../../../../server/core/storage/backend.ts";
 import { BufferedBackend } from "../../../../server/core/storage/buffered-backend.ts";
 import { MemoryStore } from "../../../../server/core/storage/memory-store.ts";
 import type { TableName } from "../../../../server/core/storage/tables.ts";
-import { createRandom, type Random } from "../../../../server/lib/random.ts";
 import { iterations } from "../../../support/iterations.ts";
 import { seedFromEnvironment } from "../../../support/seed.ts";
 import { sleep } from "../../../support/wait.ts";

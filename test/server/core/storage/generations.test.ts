@@ -7,12 +7,12 @@ import { mkdirSync, readdirSync, readFileSync, renameSync, writeFileSync } from 
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
 import { Worker } from "node:worker_threads";
+import { readCheckedJson, writeCheckedJson } from "../../../../lib/files/checked-json.ts";
+import { systemDisk } from "../../../../lib/files/system-disk.ts";
+import { noMetrics } from "../../../../lib/metrics.ts";
+import { systemClock } from "../../../../lib/time/system-clock.ts";
 import { LmdbStore } from "../../../../server/core/storage/lmdb-store.ts";
 import { maxTableKeyBytes, tableNames } from "../../../../server/core/storage/tables.ts";
-import { readCheckedJson, writeCheckedJson } from "../../../../server/lib/checked-json.ts";
-import { noMetrics } from "../../../../server/lib/metrics/metrics.ts";
-import { systemClock } from "../../../../server/lib/system/system-clock.ts";
-import { systemDisk } from "../../../../server/lib/system/system-disk.ts";
 import { writeOriginalIdentity } from "../../../../server/lifecycle/datadir/identity.ts";
 import { withWire } from "../../../robustness/crash/fs-faults/writes.ts";
 import { contentOf, startLocalMember } from "../../../support/local-member.ts";

@@ -4,15 +4,15 @@ import { mkdirSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
 import { Worker } from "node:worker_threads";
+import { noMetrics } from "../../../../lib/metrics.ts";
+import { createRandom } from "../../../../lib/seeded-random.ts";
+import { systemClock } from "../../../../lib/time/system-clock.ts";
 import type { TableChange, TableDump, TableReader } from "../../../../server/core/storage/backend.ts";
 import { decodeChanges } from "../../../../server/core/storage/batch-codec.ts";
 import { BufferedBackend } from "../../../../server/core/storage/buffered-backend.ts";
 import { removeObsoleteGenerations } from "../../../../server/core/storage/generations.ts";
 import { LmdbStore } from "../../../../server/core/storage/lmdb-store.ts";
 import { maxTableKeyBytes, tableNames } from "../../../../server/core/storage/tables.ts";
-import { noMetrics } from "../../../../server/lib/metrics/metrics.ts";
-import { createRandom } from "../../../../server/lib/random.ts";
-import { systemClock } from "../../../../server/lib/system/system-clock.ts";
 import { tempDir } from "../../../support/temp-dir.ts";
 import { encodeChanges } from "./stores.ts";
 

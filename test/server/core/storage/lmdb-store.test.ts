@@ -5,13 +5,13 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
-import type { Clock } from "../../../../sdk/clock.ts";
+import { writeByteString } from "../../../../lib/bytes/byte-string.ts";
+import { noMetrics } from "../../../../lib/metrics.ts";
+import type { Clock } from "../../../../lib/time/clock.ts";
+import { systemClock } from "../../../../lib/time/system-clock.ts";
 import type { TableChange } from "../../../../server/core/storage/backend.ts";
 import { BatchEncoder, changeHeadBytes } from "../../../../server/core/storage/batch-codec.ts";
 import { LmdbStore } from "../../../../server/core/storage/lmdb-store.ts";
-import { writeByteString } from "../../../../server/lib/byte-string.ts";
-import { noMetrics } from "../../../../server/lib/metrics/metrics.ts";
-import { systemClock } from "../../../../server/lib/system/system-clock.ts";
 import { encodeChanges } from "./stores.ts";
 
 function openStore(t: TestContext, clock: Clock = systemClock): LmdbStore {

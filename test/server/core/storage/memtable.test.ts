@@ -1,10 +1,10 @@
 // Compares a memtable with a plain map under random adds, changes and deletes, with and without a hash index.
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { createRandom, type Random } from "../../../../lib/seeded-random.ts";
 import { decodeChanges } from "../../../../server/core/storage/batch-codec.ts";
 import { Memtable } from "../../../../server/core/storage/memtable.ts";
 import { tableNames } from "../../../../server/core/storage/tables.ts";
-import { createRandom, type Random } from "../../../../server/lib/random.ts";
 import { seedFromEnvironment } from "../../../support/seed.ts";
 
 const seed = seedFromEnvironment();

@@ -1,8 +1,8 @@
 // A reference model of the tables: plain maps that are sorted on every query.
 
+import type { ByteString } from "../../../../lib/bytes/byte-string.ts";
 import type { Row, TableReader } from "../../../../server/core/storage/backend.ts";
 import { type TableName, tableNames } from "../../../../server/core/storage/tables.ts";
-import type { ByteString } from "../../../../server/lib/byte-string.ts";
 
 export class NaiveTables implements Omit<TableReader, "cursor"> {
   readonly tables = new Map<TableName, Map<ByteString, Uint8Array>>(tableNames.map((name) => [name, new Map()]));

@@ -1,12 +1,12 @@
 // BufferedBackend over a store whose writes fail for lack of space.
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { createRandom } from "../../../../lib/seeded-random.ts";
 import { StorageError } from "../../../../server/core/storage/backend.ts";
 import { decodeChanges } from "../../../../server/core/storage/batch-codec.ts";
 import { BufferedBackend } from "../../../../server/core/storage/buffered-backend.ts";
 import { MemoryStore } from "../../../../server/core/storage/memory-store.ts";
 import type { TableName } from "../../../../server/core/storage/tables.ts";
-import { createRandom } from "../../../../server/lib/random.ts";
 
 test("while flushes find no space, counts and dumps show every change", async () => {
   for (let seed = 1; seed <= 20; seed++) {

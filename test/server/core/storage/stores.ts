@@ -3,12 +3,12 @@
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { noMetrics } from "../../../../lib/metrics.ts";
+import { systemClock } from "../../../../lib/time/system-clock.ts";
 import type { StorageErrorCode, TableChange, TableStore } from "../../../../server/core/storage/backend.ts";
 import { BatchEncoder, changeHeadBytes } from "../../../../server/core/storage/batch-codec.ts";
 import { LmdbStore } from "../../../../server/core/storage/lmdb-store.ts";
 import { createMemoryImage, MemoryStore } from "../../../../server/core/storage/memory-store.ts";
-import { noMetrics } from "../../../../server/lib/metrics/metrics.ts";
-import { systemClock } from "../../../../server/lib/system/system-clock.ts";
 
 /** The location of a store that can be reopened. */
 export interface StoreLocation {

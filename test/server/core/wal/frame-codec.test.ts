@@ -1,6 +1,7 @@
 // Classification of frames as valid, torn or corrupt.
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { createRandom, type Random } from "../../../../lib/seeded-random.ts";
 import { type Entry, type HardState, noBytes, type SnapshotMeta } from "../../../../server/core/raft/types.ts";
 import {
   decodeRecords,
@@ -9,7 +10,6 @@ import {
   frameHeaderBytes,
   payloadOf,
 } from "../../../../server/core/wal/frame-codec.ts";
-import { createRandom, type Random } from "../../../../server/lib/random.ts";
 import { seedFromEnvironment } from "../../../support/seed.ts";
 
 const salt = 0x1234_5678;

@@ -1,5 +1,8 @@
 // Test helpers for a WAL on an in-memory disk.
 import assert from "node:assert/strict";
+import { silentLogger } from "../../../../lib/log/logger.ts";
+import { noMetrics } from "../../../../lib/metrics.ts";
+import type { Random } from "../../../../lib/seeded-random.ts";
 import type { Save } from "../../../../server/core/raft/ready.ts";
 import {
   type Entry,
@@ -10,9 +13,6 @@ import {
 } from "../../../../server/core/raft/types.ts";
 import { Wal, type WalOptions } from "../../../../server/core/wal/wal.ts";
 import type { WalError } from "../../../../server/core/wal/wal-error.ts";
-import { silentLogger } from "../../../../server/lib/logger.ts";
-import { noMetrics } from "../../../../server/lib/metrics/metrics.ts";
-import type { Random } from "../../../../server/lib/random.ts";
 import {
   type DiskFault,
   type DiskOperation,

@@ -2,11 +2,11 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { createRandom } from "../../../../lib/seeded-random.ts";
 import type { Save } from "../../../../server/core/raft/ready.ts";
 import { frameAt } from "../../../../server/core/wal/frame-codec.ts";
 import { decodeSegmentHeader, segmentDataStart } from "../../../../server/core/wal/segment.ts";
 import { WalError } from "../../../../server/core/wal/wal-error.ts";
-import { createRandom } from "../../../../server/lib/random.ts";
 import type { MemoryDisk } from "../../../../server/testing/memory-disk.ts";
 import { seedFromEnvironment } from "../../../support/seed.ts";
 import { microtasks } from "../../../support/virtual-clock.ts";

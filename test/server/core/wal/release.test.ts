@@ -1,7 +1,7 @@
 // Segments are deleted oldest first, so that a crash leaves no gap.
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { createRandom } from "../../../../server/lib/random.ts";
+import { createRandom } from "../../../../lib/seeded-random.ts";
 import { mutate } from "../../../robustness/mutation/mutate.ts";
 
 type Bench = typeof import("./memory-wal.ts");

@@ -1,9 +1,9 @@
 // Tests the preallocation of WAL segments on a failing disk.
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { type Logger, silentLogger } from "../../../../lib/log/logger.ts";
+import { createRandom } from "../../../../lib/seeded-random.ts";
 import { SegmentPool } from "../../../../server/core/wal/segment-pool.ts";
-import { type Logger, silentLogger } from "../../../../server/lib/logger.ts";
-import { createRandom } from "../../../../server/lib/random.ts";
 import { MemoryDisk } from "../../../../server/testing/memory-disk.ts";
 import { VirtualClock } from "../../../support/virtual-clock.ts";
 

@@ -1,9 +1,9 @@
 // A snapshot arrives intact however it is split, and any corruption is detected, also after a restart.
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { createRandom } from "../../../../lib/seeded-random.ts";
+import { systemClock } from "../../../../lib/time/system-clock.ts";
 import { SnapshotStore } from "../../../../server/core/wal/snapshot-store.ts";
-import { createRandom } from "../../../../server/lib/random.ts";
-import { systemClock } from "../../../../server/lib/system/system-clock.ts";
 import { MemoryDisk } from "../../../../server/testing/memory-disk.ts";
 
 const id = { index: 9, term: 2 };

@@ -1,10 +1,10 @@
 // WalIndex and EntryCache against plain arrays.
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { createRandom } from "../../../../lib/seeded-random.ts";
 import { type Entry, entrySizeBytes } from "../../../../server/core/raft/types.ts";
 import { cachedBytesOf, EntryCache } from "../../../../server/core/wal/entry-cache.ts";
 import { WalIndex } from "../../../../server/core/wal/wal-index.ts";
-import { createRandom } from "../../../../server/lib/random.ts";
 import { seedFromEnvironment } from "../../../support/seed.ts";
 import { entryOf } from "./memory-wal.ts";
 

@@ -1,10 +1,10 @@
 // Model-based tests of the WAL, on a disk with controlled completions, failures and crashes.
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { createRandom, type Random } from "../../../../lib/seeded-random.ts";
 import type { Save } from "../../../../server/core/raft/ready.ts";
 import { type Entry, type EntryId, type HardState, noEntryId } from "../../../../server/core/raft/types.ts";
 import type { Wal } from "../../../../server/core/wal/wal.ts";
-import { createRandom, type Random } from "../../../../server/lib/random.ts";
 import { seedFromEnvironment } from "../../../support/seed.ts";
 import { microtasks } from "../../../support/virtual-clock.ts";
 import {

@@ -2,10 +2,10 @@
 // It must be cancelled below a client's compaction, and must not be if it has missed nothing and the summary has room.
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { createRandom, type Random } from "../../../../lib/seeded-random.ts";
 import type { Command } from "../../../../server/core/state/command.ts";
 import type { KeyRange } from "../../../../server/core/state/key-range.ts";
 import type { WatchStream } from "../../../../server/core/watch/watch-stream.ts";
-import { createRandom, type Random } from "../../../../server/lib/random.ts";
 import { iterations } from "../../../support/iterations.ts";
 import { seedFromEnvironment } from "../../../support/seed.ts";
 import { isInRange, NaiveStore } from "../state/naive-store.ts";

@@ -1,10 +1,10 @@
 // Memory limits of watches: watchers' keys and queued events.
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { WireWriter } from "../../../../lib/bytes/wire-writer.ts";
+import { MemoryBudget } from "../../../../lib/memory-budget.ts";
 import { WatchHub } from "../../../../server/core/watch/watch-hub.ts";
 import { type WatchLimits, type WatchStream, watchLimitsDefault } from "../../../../server/core/watch/watch-stream.ts";
-import { MemoryBudget } from "../../../../server/lib/memory-budget.ts";
-import { WireWriter } from "../../../../server/lib/wire/wire-writer.ts";
 import { UsageShare } from "../../../../server/services/quota/user-usage.ts";
 import { StoreBench } from "../state/store-bench.ts";
 

@@ -1,7 +1,7 @@
 // Model-based test of the watch hub, with clients that read at different speeds.
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { createRandom } from "../../../../server/lib/random.ts";
+import { createRandom } from "../../../../lib/seeded-random.ts";
 import { iterations } from "../../../support/iterations.ts";
 import { seedFromEnvironment } from "../../../support/seed.ts";
 import { WatchChecker } from "./watch-checker.ts";

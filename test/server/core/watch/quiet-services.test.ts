@@ -1,8 +1,8 @@
 // The precision of the summary of compacted deletes, with realistic keys, and the checks of large ranges.
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { createRandom, type Random } from "../../../../lib/seeded-random.ts";
 import { defaultMaxSummaryBytes } from "../../../../server/core/state/mvcc/compacted-deletes.ts";
-import { createRandom, type Random } from "../../../../server/lib/random.ts";
 import { isLongRun } from "../../../support/iterations.ts";
 import { seedFromEnvironment } from "../../../support/seed.ts";
 import { prefixRange, ResumeBench } from "./resume-bench.ts";

@@ -1,5 +1,6 @@
 // A state machine that restarts, installs snapshots and compacts as a member does, and watches that resume on it.
 import assert from "node:assert/strict";
+import { byteStringFrom, endOfPrefix } from "../../../../lib/bytes/byte-string.ts";
 import { Event } from "../../../../proto/gen/mvccpb/kv.ts";
 import type { Command } from "../../../../server/core/state/command.ts";
 import type { KeyRange } from "../../../../server/core/state/key-range.ts";
@@ -8,7 +9,6 @@ import { BufferedBackend } from "../../../../server/core/storage/buffered-backen
 import { createMemoryImage, MemoryStore } from "../../../../server/core/storage/memory-store.ts";
 import { WatchHub } from "../../../../server/core/watch/watch-hub.ts";
 import type { WatchStream } from "../../../../server/core/watch/watch-stream.ts";
-import { byteStringFrom, endOfPrefix } from "../../../../server/lib/byte-string.ts";
 import { putOf } from "../state/store-bench.ts";
 
 export interface Resume {

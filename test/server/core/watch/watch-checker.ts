@@ -2,6 +2,7 @@
 // streams. Each must receive the events of the naive history exactly once, in order and in complete revisions, or be
 // cancelled with the compact revision.
 import assert from "node:assert/strict";
+import type { Random } from "../../../../lib/seeded-random.ts";
 import { Event, Event_EventType, KeyValue } from "../../../../proto/gen/mvccpb/kv.ts";
 import type { StateMachine } from "../../../../server/core/state/state-machine.ts";
 import { WatchHub } from "../../../../server/core/watch/watch-hub.ts";
@@ -11,7 +12,6 @@ import type {
   WatchMessage,
   WatchStream,
 } from "../../../../server/core/watch/watch-stream.ts";
-import type { Random } from "../../../../server/lib/random.ts";
 import { isInRange, type NaiveEvent, type NaiveStore } from "../state/naive-store.ts";
 import { StoreChecker, textOfKeyValue, textOfVersion } from "../state/store-checker.ts";
 

@@ -5,7 +5,7 @@
 // request takes more than 50 ms or the member exceeds its budget. Linux only.
 import assert from "node:assert/strict";
 import { once } from "node:events";
-import { createRandom } from "../../../../server/lib/random.ts";
+import { createRandom } from "../../../../lib/seeded-random.ts";
 import { sleep } from "../../../support/wait.ts";
 import { budgetBytes, enableAuth, startLimited } from "../limited-member.ts";
 import { anonymousRssBytes, eventLoopCpuMs, mebibyte, peakAnonymousRssBytes } from "../process-usage.ts";

@@ -1,8 +1,8 @@
 // Requests for the cost fuzzer. A plan is a few numbers that expand into a request of up to the size limit, so that a
 // mutation changes the request's structure rather than single bytes.
 import { gzipSync } from "node:zlib";
+import type { Random } from "../../../../lib/seeded-random.ts";
 import { type FieldShape, messageShapes, methodShapes } from "../../../../proto/gen/descriptors.ts";
-import type { Random } from "../../../../server/lib/random.ts";
 import { methodAt } from "../../../../server/services/gateway/gateway-paths.ts";
 import { frame } from "../raw-grpc.ts";
 

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
-import type { Logger } from "../../../../server/lib/logger.ts";
+import type { Logger } from "../../../../lib/log/logger.ts";
 import type { RunningMember } from "../../../../server/server.ts";
 import { WireClient } from "../../../compat/conformance/wire-client.ts";
 import { freePorts } from "../../../support/free-ports.ts";

@@ -4,7 +4,7 @@ import { generateKeyPairSync, type KeyObject } from "node:crypto";
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
-import { systemClock } from "../../../../server/lib/system/system-clock.ts";
+import { systemClock } from "../../../../lib/time/system-clock.ts";
 import { createAuthComponents } from "../../../../server/services/auth/auth-components.ts";
 import { jwtSignMethods } from "../../../../server/services/auth/jwt-sign-methods.ts";
 import { LocalCluster } from "../../../support/local-cluster.ts";

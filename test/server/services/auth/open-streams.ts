@@ -2,8 +2,8 @@
 import assert from "node:assert/strict";
 import type { TestContext } from "node:test";
 import { WatchRequest, WatchResponse } from "../../../../proto/gen/etcdserverpb/rpc.ts";
+import { type CallFailure, type RpcMethod, rpcMethods } from "../../../../sdk/for-recipes.ts";
 import { type Client, connect } from "../../../../sdk/index.ts";
-import { type CallFailure, type RpcMethod, rpcMethods } from "../../../../sdk/internal.ts";
 import { quorateTarget, type ServerUnderTest } from "../../../support/server-under-test.ts";
 import { waitFor } from "../../../support/wait.ts";
 

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { test } from "node:test";
-import { systemClock } from "../../../../server/lib/system/system-clock.ts";
+import { systemClock } from "../../../../lib/time/system-clock.ts";
 import { Passwords } from "../../../../server/services/auth/passwords.ts";
 import { VirtualClock } from "../../../support/virtual-clock.ts";
 import { waitFor } from "../../../support/wait.ts";

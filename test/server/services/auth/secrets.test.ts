@@ -5,7 +5,7 @@ import { generateKeyPairSync } from "node:crypto";
 import { readdirSync, readFileSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
-import type { Logger } from "../../../../server/lib/logger.ts";
+import type { Logger } from "../../../../lib/log/logger.ts";
 import { startMember } from "../../../../server/server.ts";
 import { resolveConfig } from "../../../../tools/cli/serve/resolve-config.ts";
 import { WireClient } from "../../../compat/conformance/wire-client.ts";

@@ -2,7 +2,7 @@
 // response.
 import assert from "node:assert/strict";
 import { Agent, request as httpRequest } from "node:http";
-import { createRandom, type Random } from "../../../../server/lib/random.ts";
+import { createRandom, type Random } from "../../../../lib/seeded-random.ts";
 import { type Request, type Result, TreeModel } from "./tree-model.ts";
 
 const names = ["a", "b", "a-b", "_hidden", "ä"];

@@ -1,7 +1,7 @@
 // Generates seeded requests for every RPC from the protobuf descriptors, and corrupts many of them.
 import { BinaryWriter, WireType } from "@bufbuild/protobuf/wire";
+import type { Random } from "../../../../lib/seeded-random.ts";
 import { enumShapes, type FieldShape, messageShapes, methodShapes } from "../../../../proto/gen/descriptors.ts";
-import type { Random } from "../../../../server/lib/random.ts";
 
 export interface WireCall {
   readonly path: string;

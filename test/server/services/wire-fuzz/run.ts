@@ -1,7 +1,7 @@
 // Sends random gRPC requests to an in-process member while monitoring it.
 import assert from "node:assert/strict";
 import { Client, credentials, type StatusObject, status } from "@grpc/grpc-js";
-import { createRandom } from "../../../../server/lib/random.ts";
+import { createRandom } from "../../../../lib/seeded-random.ts";
 import { withWatchedMember } from "../watched-member.ts";
 import { createCall, type WireCall } from "./messages.ts";
 

@@ -1,5 +1,5 @@
 // Generates seeded valid and invalid HTTP/2 frames. It is structure-aware, so most frames pass the first checks.
-import type { Random } from "../../../../server/lib/random.ts";
+import type { Random } from "../../../../lib/seeded-random.ts";
 import { frameFlag, frameType, settingId } from "../../../../server/transport/http2-constants.ts";
 import {
   frame,

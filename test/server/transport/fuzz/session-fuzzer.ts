@@ -1,7 +1,7 @@
 // Fuzzes one connection from a seed and checks the server's output against the protocol. Turn failing seeds into named
 // tests.
 import assert from "node:assert/strict";
-import { createRandom, type Random } from "../../../../server/lib/random.ts";
+import { createRandom, type Random } from "../../../../lib/seeded-random.ts";
 import { respondsLater, type TransportCallContext } from "../../../../server/transport/call-context.ts";
 import { type MessageSink, type PushSource, pushTo } from "../../../../server/transport/grpc/push-source.ts";
 import { GrpcServer } from "../../../../server/transport/grpc-server.ts";

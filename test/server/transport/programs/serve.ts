@@ -1,8 +1,8 @@
 // An echo server for external tools: `node dist/test/server/transport/programs/serve.js URL [CERT KEY]`. Prints its URL
 // and runs until terminated.
 
-import { silentLogger } from "../../../../server/lib/logger.ts";
-import { systemClock } from "../../../../server/lib/system/system-clock.ts";
+import { silentLogger } from "../../../../lib/log/logger.ts";
+import { systemClock } from "../../../../lib/time/system-clock.ts";
 import { ConnectionMux } from "../../../../server/transport/connection-mux.ts";
 import { GrpcServer } from "../../../../server/transport/grpc-server.ts";
 import { type HttpHandler, readBody } from "../../../../server/transport/http/http-handler.ts";

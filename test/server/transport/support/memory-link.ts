@@ -1,5 +1,5 @@
 // An in-memory connection to a GrpcServer, with a manual clock.
-import type { Clock, Timer } from "../../../../sdk/clock.ts";
+import type { Clock, Timer } from "../../../../lib/time/clock.ts";
 import type { ByteSocket } from "../../../../server/transport/byte-socket.ts";
 import {
   type GrpcServer,

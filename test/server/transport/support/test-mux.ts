@@ -1,6 +1,6 @@
 // A ConnectionMux with the echo service, test HTTP endpoints and an in-memory logger.
-import type { LogFields, Logger, LogLevel } from "../../../../server/lib/logger.ts";
-import { systemClock } from "../../../../server/lib/system/system-clock.ts";
+import type { LogFields, Logger, LogLevel } from "../../../../lib/log/logger.ts";
+import { systemClock } from "../../../../lib/time/system-clock.ts";
 import {
   ConnectionMux,
   type Listener,

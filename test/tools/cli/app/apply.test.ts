@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { AlarmRequest_AlarmAction, AlarmType } from "../../../../proto/gen/etcdserverpb/rpc.ts";
 import { Mutex } from "../../../../recipes/index.ts";
-import { rpcMethods } from "../../../../sdk/internal.ts";
+import { rpcMethods } from "../../../../sdk/for-recipes.ts";
 import { lockNameOf } from "../../../../tools/cli/app/namespace-lock.ts";
 import { waitFor } from "../../../support/wait.ts";
 import { runInProcess } from "../run-program.ts";

@@ -8,9 +8,9 @@ import { syncBuiltinESMExports } from "node:module";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, mock, test } from "node:test";
+import { systemDisk } from "../../../../lib/files/system-disk.ts";
 import { UnaryInvoker } from "../../../../sdk/call/unary-invoker.ts";
 import { QuorateError } from "../../../../sdk/index.ts";
-import { systemDisk } from "../../../../server/lib/system/system-disk.ts";
 import { certificateList } from "../../../../tools/diagnostics/credentials.ts";
 import { type AppCluster, appClusters, connectWith } from "./app-cluster.ts";
 

@@ -2,9 +2,9 @@
 import assert from "node:assert/strict";
 import { Readable, Writable } from "node:stream";
 import { test } from "node:test";
+import { createSystemLogger } from "../../../../lib/log/system-logger.ts";
 import { Election, Mutex, Queue, Registry } from "../../../../recipes/everything.ts";
 import { connect } from "../../../../sdk/index.ts";
-import { createSystemLogger } from "../../../../server/lib/system/system-logger.ts";
 import { startTestServer } from "../../../../server/testing/index.ts";
 import { runClient } from "../../../../tools/cli/client/run.ts";
 import { longTimeouts, runInProcess } from "../run-program.ts";

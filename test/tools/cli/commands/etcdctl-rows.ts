@@ -2,7 +2,7 @@
 
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
-import { rpcMethods } from "../../../../sdk/internal.ts";
+import { rpcMethods } from "../../../../sdk/for-recipes.ts";
 import { repositoryRoot } from "../../../support/paths.ts";
 import { type ProcessResult, runInProcess, runProgram } from "../run-program.ts";
 import { shellWords } from "../shell-words.ts";

@@ -2,8 +2,8 @@
 import assert from "node:assert/strict";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
+import { silentLogger } from "../../../../lib/log/logger.ts";
 import { connect } from "../../../../sdk/index.ts";
-import { silentLogger } from "../../../../server/lib/logger.ts";
 import { startMember } from "../../../../server/server.ts";
 import { discover } from "../../../../tools/cli/serve/peer-discovery/discover.ts";
 import { clusterFromRecords, type NameService } from "../../../../tools/cli/serve/peer-discovery/srv-records.ts";

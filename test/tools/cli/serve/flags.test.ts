@@ -5,7 +5,7 @@ import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir, totalmem } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
-import { parseDurationMs } from "../../../../sdk/internal/value-syntax.ts";
+import { parseDurationMs } from "../../../../lib/text/value-syntax.ts";
 import { defaultMemoryBudgetBytes } from "../../../../server/member/memory.ts";
 import type { Environment } from "../../../../tools/cli/client/flag-values.ts";
 import { parseConfig } from "../../../../tools/cli/serve/config-file.ts";

@@ -6,7 +6,7 @@ import { connect as connectHttp2 } from "node:http2";
 import { join } from "node:path";
 import { text } from "node:stream/consumers";
 import { type TestContext, test } from "node:test";
-import { checkRequest, noOtherSites } from "../../../../server/lib/foreign-requests.ts";
+import { checkRequest, noOtherSites } from "../../../../lib/net/foreign-requests.ts";
 import { startTestServer } from "../../../../server/testing/index.ts";
 import { freePorts } from "../../../support/free-ports.ts";
 import { quorateProgram } from "../../../support/paths.ts";

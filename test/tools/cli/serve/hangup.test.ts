@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { existsSync, readFileSync, renameSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
-import { shellQuote } from "../../../../sdk/internal/shell-quote.ts";
+import { shellQuote } from "../../../../lib/text/shell-quote.ts";
 import { freePorts } from "../../../support/free-ports.ts";
 import { freeUrls, memberFlags } from "../../../support/members.ts";
 import { quorateProgram } from "../../../support/paths.ts";

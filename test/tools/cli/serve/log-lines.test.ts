@@ -1,7 +1,7 @@
 // Log lines that tools depend on must match etcd's exactly.
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { LogFields } from "../../../../server/lib/logger.ts";
+import type { LogFields } from "../../../../lib/log/logger.ts";
 import { startMember } from "../../../../server/server.ts";
 import { resolveConfig } from "../../../../tools/cli/serve/resolve-config.ts";
 import { createMemoryLogger } from "../../../server/transport/support/test-mux.ts";

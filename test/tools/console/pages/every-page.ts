@@ -12,8 +12,8 @@ import {
   startSchedule,
   startShards,
 } from "../../../../recipes/index.ts";
+import { formatLeaseId } from "../../../../sdk/for-recipes.ts";
 import { type Client, connect } from "../../../../sdk/index.ts";
-import { formatLeaseId } from "../../../../sdk/internal.ts";
 import { quorateTarget } from "../../../support/server-under-test.ts";
 import { waitFor } from "../../../support/wait.ts";
 import { startConsole } from "../console.ts";

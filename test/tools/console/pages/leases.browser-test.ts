@@ -1,8 +1,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Mutex, openSession } from "../../../../recipes/index.ts";
+import { formatLeaseId } from "../../../../sdk/for-recipes.ts";
 import { connect } from "../../../../sdk/index.ts";
-import { formatLeaseId } from "../../../../sdk/internal.ts";
 import { startTestServer } from "../../../../server/testing/index.ts";
 import { startConsole } from "../console.ts";
 import { expectAccessible, openPage } from "./browser.ts";

@@ -1,10 +1,10 @@
 // Generates malformed DNS packets and checks the responses.
 import assert from "node:assert/strict";
 import { decode, encode, type RecordType } from "dns-packet";
+import { silentLogger } from "../../../../lib/log/logger.ts";
+import { createRandom, type Random } from "../../../../lib/seeded-random.ts";
+import { systemClock } from "../../../../lib/time/system-clock.ts";
 import { connect } from "../../../../sdk/index.ts";
-import { silentLogger } from "../../../../server/lib/logger.ts";
-import { createRandom, type Random } from "../../../../server/lib/random.ts";
-import { systemClock } from "../../../../server/lib/system/system-clock.ts";
 import { startTestServer } from "../../../../server/testing/index.ts";
 import { Responder } from "../../../../tools/discovery/dns/responder.ts";
 import { ReverseZone } from "../../../../tools/discovery/dns/reverse-zone.ts";

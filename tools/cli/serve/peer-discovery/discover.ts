@@ -1,9 +1,9 @@
 // Discovers the initial cluster at bootstrap, from DNS SRV records or from a discovery service.
 import { existsSync } from "node:fs";
 import { join } from "node:path";
+import type { Logger } from "../../../../lib/log/logger.ts";
 import type { MemberConfig } from "../../../../server/config.ts";
 import { dataFiles } from "../../../../server/lib/data-files.ts";
-import type { Logger } from "../../../../server/lib/logger.ts";
 import { StartError } from "../../../../server/lifecycle/datadir/identity.ts";
 import { clusterOf } from "../initial-cluster.ts";
 import { clusterFromRegistry } from "./registry.ts";

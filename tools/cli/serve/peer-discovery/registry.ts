@@ -4,12 +4,12 @@
 //   /_etcd/registry/TOKEN/_config/size     3
 //   /_etcd/registry/TOKEN/members/ID       name=http://10.0.1.10:2380
 
+import type { Logger } from "../../../../lib/log/logger.ts";
+import { type Backoff, backoffMs } from "../../../../lib/time/backoff.ts";
+import { sleep, systemClock } from "../../../../lib/time/timers.ts";
 import { AuthError, type Client, connect, type KeyValue, QuorateError } from "../../../../sdk/index.ts";
-import { type Backoff, backoffMs } from "../../../../sdk/internal/backoff.ts";
-import { sleep, systemClock } from "../../../../sdk/internal/clock.ts";
 import type { MemberConfig } from "../../../../server/config.ts";
 import { memberIdOf } from "../../../../server/core/state/cluster/member-id.ts";
-import type { Logger } from "../../../../server/lib/logger.ts";
 import { StartError } from "../../../../server/lifecycle/datadir/identity.ts";
 import type { RegistryDiscovery } from "./settings.ts";
 

@@ -2,7 +2,7 @@
 // error, while requests fail or hang.
 import { signal } from "@preact/signals";
 import { useEffect, useRef, useState } from "preact/hooks";
-import { backoffMs } from "../../../../sdk/internal/backoff.ts";
+import { backoffMs } from "../../../../lib/time/backoff.ts";
 import { get, lines, loginCount, RequestError, type RequestOptions, toRequestError } from "./api.ts";
 import { texts } from "./language.ts";
 

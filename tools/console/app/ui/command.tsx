@@ -1,5 +1,5 @@
 import type { JSX } from "preact";
-import { shellQuote } from "../../../../sdk/internal/shell-quote.ts";
+import { shellQuote } from "../../../../lib/text/shell-quote.ts";
 import { session } from "../lib/api.ts";
 import { texts } from "../lib/language.ts";
 import { CopyButton } from "./copy-button.tsx";

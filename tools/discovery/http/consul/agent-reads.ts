@@ -1,6 +1,6 @@
 // The agent endpoints that show the caller its own registrations, as the agent on its host would.
 import { createHash } from "node:crypto";
-import type { CheckStatus } from "../../../../recipes/internal.ts";
+import type { CheckStatus } from "../../../../recipes/for-tools.ts";
 import type { Instance } from "../../instance.ts";
 import type { RegistryView } from "../../registry-view.ts";
 import type { HttpRequest } from "../request.ts";

@@ -2,6 +2,9 @@
 // it outlives its TTL, and any registry server can take its next heartbeat.
 
 import { createHash } from "node:crypto";
+import type { Logger } from "../../../../lib/log/logger.ts";
+import { dialsOwnMachine } from "../../../../lib/net/loopback.ts";
+import type { Clock } from "../../../../lib/time/clock.ts";
 import {
   type CheckStatus,
   isAllowed,
@@ -10,12 +13,9 @@ import {
   Registry,
   waitForCluster,
   warningWeightAnnotation,
-} from "../../../../recipes/internal.ts";
-import type { Clock } from "../../../../sdk/clock.ts";
+} from "../../../../recipes/for-tools.ts";
+import { isDenied } from "../../../../sdk/for-recipes.ts";
 import { type Client, InvalidArgumentError, op, QuorateError } from "../../../../sdk/index.ts";
-import { dialsOwnMachine } from "../../../../sdk/internal/loopback.ts";
-import { isDenied } from "../../../../sdk/internal.ts";
-import type { Logger } from "../../../../server/lib/logger.ts";
 import { annotationsOf, type Instance, instanceIdOf } from "../../instance.ts";
 import type { LocalHost } from "../../local-host.ts";
 import type { RegistryView } from "../../registry-view.ts";

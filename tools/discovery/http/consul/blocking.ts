@@ -1,5 +1,5 @@
 // Parses the `index` and `wait` parameters of Consul's blocking queries.
-import { parseDurationMs } from "../../../../sdk/internal/value-syntax.ts";
+import { parseDurationMs } from "../../../../lib/text/value-syntax.ts";
 import { HttpError } from "../response.ts";
 
 const waitMsDefault = 300_000;

@@ -1,10 +1,10 @@
 // Maps a request's Consul token to a cluster client with that user's identity. Registrations and KV reads use only
 // these clients, so the cluster enforces RBAC and no caller acts with the registry server's own permissions.
 import { createHash } from "node:crypto";
-import type { Clock, Timer } from "../../../../sdk/clock.ts";
+import type { Clock, Timer } from "../../../../lib/time/clock.ts";
+import { sleep } from "../../../../lib/time/sleep.ts";
+import { isDenied } from "../../../../sdk/for-recipes.ts";
 import { type Client, type ClientOptions, QuorateError } from "../../../../sdk/index.ts";
-import { isDenied } from "../../../../sdk/internal.ts";
-import { sleep } from "../../../../server/lib/sleep.ts";
 import type { HttpRequest } from "../request.ts";
 import { HttpError, unavailable } from "../response.ts";
 

@@ -1,11 +1,11 @@
 // Consul's API under /v1/: the catalog and health endpoints, and the routes of the optional features.
 
 import { hostname } from "node:os";
-import type { Clock } from "../../../../sdk/clock.ts";
-import { dialsOwnMachine } from "../../../../sdk/internal/loopback.ts";
-import type { Logger } from "../../../../server/lib/logger.ts";
-import type { Random } from "../../../../server/lib/random.ts";
-import { createSampledLogger } from "../../../../server/lib/sampled-logger.ts";
+import type { Logger } from "../../../../lib/log/logger.ts";
+import { createSampledLogger } from "../../../../lib/log/sampled-logger.ts";
+import { dialsOwnMachine } from "../../../../lib/net/loopback.ts";
+import type { Random } from "../../../../lib/seeded-random.ts";
+import type { Clock } from "../../../../lib/time/clock.ts";
 import type { LocalHost } from "../../local-host.ts";
 import type { RegistryView } from "../../registry-view.ts";
 import type { BlockingQueries } from "../blocking-queries.ts";

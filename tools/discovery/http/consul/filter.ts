@@ -1,7 +1,7 @@
 // Evaluates Consul filter expressions, such as
 //   Service.Tags contains "v2" and not (Node.Meta.zone == "eu-1" or Service.Meta["team"] is empty)
 
-import { fieldsOf } from "../../../../sdk/internal/json-fields.ts";
+import { fieldsOf } from "../../../../lib/text/json-fields.ts";
 import { HttpError } from "../response.ts";
 import { compileGoRegExp, costOf } from "./go-regexp.ts";
 

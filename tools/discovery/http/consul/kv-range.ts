@@ -5,7 +5,8 @@
 //   1 to 31  The revision of the newest key of a prefix, with a checksum of the number of keys.
 //   32 to 63 The store's revision, as after a delete, with a checksum of the number of keys and their newest revision.
 
-import type { Clock } from "../../../../sdk/clock.ts";
+import type { Clock } from "../../../../lib/time/clock.ts";
+import { raceTimeout } from "../../../../lib/time/sleep.ts";
 import {
   bytesCodec,
   type Client,
@@ -14,7 +15,6 @@ import {
   type KeyOrRange,
   QuorateError,
 } from "../../../../sdk/index.ts";
-import { raceTimeout } from "../../../../server/lib/sleep.ts";
 import type { HttpRequest } from "../request.ts";
 import { parseMaxStaleMs } from "./blocking.ts";
 import { indexFactor, indexOfRevision, unwrap, wrap } from "./indexes.ts";

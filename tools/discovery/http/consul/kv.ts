@@ -1,10 +1,10 @@
 // Consul's KV reads. Each request reads and watches the cluster as its caller, so nothing is cached across users.
 
-import type { Clock } from "../../../../sdk/clock.ts";
+import type { Logger } from "../../../../lib/log/logger.ts";
+import type { Random } from "../../../../lib/seeded-random.ts";
+import type { Clock } from "../../../../lib/time/clock.ts";
+import { isDenied } from "../../../../sdk/for-recipes.ts";
 import { bytesCodec, QuorateError } from "../../../../sdk/index.ts";
-import { isDenied } from "../../../../sdk/internal.ts";
-import type { Logger } from "../../../../server/lib/logger.ts";
-import type { Random } from "../../../../server/lib/random.ts";
 import type { BlockingQueries } from "../blocking-queries.ts";
 import type { HttpRequest } from "../request.ts";
 import { ConnectionAbortError, formatJson, HttpError, type HttpResponse, json, text } from "../response.ts";

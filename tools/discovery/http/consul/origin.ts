@@ -3,14 +3,14 @@
 
 import { isIPv6 } from "node:net";
 import { hostname } from "node:os";
+import { dialsOwnMachine } from "../../../../lib/net/loopback.ts";
 import {
   hostProbeTtlMs,
   needsRunOn,
   type PersistentCheck,
   splitAddress,
   targetOf,
-} from "../../../../recipes/internal.ts";
-import { dialsOwnMachine } from "../../../../sdk/internal/loopback.ts";
+} from "../../../../recipes/for-tools.ts";
 import type { LocalHost } from "../../local-host.ts";
 import type { HttpRequest } from "../request.ts";
 import { HttpError, unavailable } from "../response.ts";

@@ -1,5 +1,5 @@
 // Builds the response of each Consul endpoint, and names the subject that it depends on.
-import type { Clock } from "../../../../sdk/clock.ts";
+import type { Clock } from "../../../../lib/time/clock.ts";
 import type { Instance } from "../../instance.ts";
 import type { RegistryView } from "../../registry-view.ts";
 import { isEnabled } from "../request.ts";

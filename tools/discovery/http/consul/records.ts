@@ -1,6 +1,6 @@
 // Converts instances to Consul's JSON records. Go clients reject the whole response if one field has the wrong type,
 // and others fail if a field is missing that Consul always sends.
-import type { CheckStatus } from "../../../../recipes/internal.ts";
+import type { CheckStatus } from "../../../../recipes/for-tools.ts";
 import type { Instance } from "../../instance.ts";
 import { integerWeights } from "../../integer-weights.ts";
 import type { RegistryView } from "../../registry-view.ts";

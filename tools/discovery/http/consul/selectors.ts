@@ -1,5 +1,5 @@
 // Completes a sample record with the selectors that Consul's API reference lists, but that a record need not have.
-import { fieldsOf } from "../../../../sdk/internal/json-fields.ts";
+import { fieldsOf } from "../../../../lib/text/json-fields.ts";
 import { anyKey } from "./filter.ts";
 
 const meshGateway = { Mode: "" };

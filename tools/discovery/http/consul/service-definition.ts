@@ -1,9 +1,9 @@
 // Parses the definitions of services and checks. As in Consul, field names are case-insensitive, `null` means absent, and
 // an unknown field is an error. A field is ignored only if it has no influence on which instances get traffic.
 import { isIP } from "node:net";
-import { type CheckStatus, maxProbeTimeoutMs, type PersistentCheck } from "../../../../recipes/internal.ts";
-import { isObject } from "../../../../sdk/internal/json-fields.ts";
-import { isWildcard } from "../../../../sdk/internal/own-address.ts";
+import { isWildcard } from "../../../../lib/net/own-address.ts";
+import { isObject } from "../../../../lib/text/json-fields.ts";
+import { type CheckStatus, maxProbeTimeoutMs, type PersistentCheck } from "../../../../recipes/for-tools.ts";
 import type { TaggedAddresses } from "../../instance.ts";
 import { HttpError } from "../response.ts";
 import { parseConsulDurationMs } from "./blocking.ts";

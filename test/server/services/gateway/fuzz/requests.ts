@@ -1,6 +1,7 @@
 // Generates seeded HTTP requests from the protobuf descriptors, and corrupts most of them.
+
+import type { Random } from "../../../../../lib/seeded-random.ts";
 import { enumShapes, type FieldShape, messageShapes, methodShapes } from "../../../../../proto/gen/descriptors.ts";
-import type { Random } from "../../../../../server/lib/random.ts";
 import { gatewayMethods } from "../../../../../server/services/gateway/gateway-paths.ts";
 
 export interface FuzzRequest {

@@ -1,7 +1,7 @@
 // Sends random HTTP requests to an in-process member, and checks each response and the member's final state.
 import assert from "node:assert/strict";
 import { Agent, request } from "node:http";
-import { createRandom } from "../../../../../server/lib/random.ts";
+import { createRandom } from "../../../../../lib/seeded-random.ts";
 import { type WatchedMember, withWatchedMember } from "../../watched-member.ts";
 import { createRequest, type FuzzRequest } from "./requests.ts";
 

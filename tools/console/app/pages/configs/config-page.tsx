@@ -1,7 +1,7 @@
 // One configuration: its rollout, values, instances and history.
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
-import { shellQuotePositional } from "../../../../../sdk/internal/shell-quote.ts";
+import { shellQuotePositional } from "../../../../../lib/text/shell-quote.ts";
 import type { ConfigDetail, ConfigRollout } from "../../../shared/configs.ts";
 import { session } from "../../lib/api.ts";
 import { texts } from "../../lib/language.ts";

@@ -1,7 +1,7 @@
 // Detail page of a service: its instances, their health, and recently removed instances.
 import type { ComponentChildren, JSX } from "preact";
 import { useState } from "preact/hooks";
-import { shellQuote } from "../../../../../sdk/internal/shell-quote.ts";
+import { shellQuote } from "../../../../../lib/text/shell-quote.ts";
 import type { InstanceRow, ServiceUpdate } from "../../../shared/services.ts";
 import { serviceUpdateIntervalMs } from "../../../shared/services.ts";
 import { session } from "../../lib/api.ts";
