@@ -11,7 +11,7 @@ import { missingMetrics } from "./surface-metrics.ts";
 import { groups } from "./table.ts";
 
 test("every RPC is called by a case", () => {
-  // These responses depend on the store's format. test/server/services/maintenance.test.ts checks them.
+  // These responses depend on the store's format. test/server/services/maintenance.slow-test.ts checks them.
   const elsewhere = ["Maintenance/Hash", "Maintenance/Snapshot"];
   const steps = groups.flatMap(({ cases }) => cases).flatMap(({ setup = [], steps }) => [...setup, ...steps]);
   const called = new Set(steps.flatMap((step) => (step.kind !== "http" && "method" in step ? [step.method] : [])));

@@ -1,4 +1,4 @@
-// Mutants of snapshot restore. test/robustness/disaster/drill.test.ts kills them.
+// Mutants of snapshot restore. test/robustness/disaster/drill.nightly-test.ts kills them.
 import type { Mutant } from "./mutant.ts";
 
 export const restoreMutants: readonly Mutant[] = [
@@ -18,7 +18,7 @@ export const restoreMutants: readonly Mutant[] = [
   },
 ];
 
-/** Mutants of `--force-new-cluster`. test/server/backup/force-fence.test.ts kills them. */
+/** Mutants of `--force-new-cluster`. test/server/backup/force-fence.nightly-test.ts kills them. */
 export const forceMutants: readonly Mutant[] = [
   {
     name: "restore/forced-serves-at-once",
@@ -57,7 +57,7 @@ export const forceMutants: readonly Mutant[] = [
   },
 ];
 
-/** Mutants of the guards for members that have lost all their volumes. test/server/pki/shared-cas.test.ts kills them. */
+/** Mutants of the guards for members that have lost all their volumes. test/server/pki/shared-cas.nightly-test.ts kills them. */
 export const bootstrapMutants: readonly Mutant[] = [
   {
     name: "restore/backups-ignored",

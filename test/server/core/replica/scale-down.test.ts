@@ -1,4 +1,4 @@
-// A StatefulSet of real replicas shrinks, in simulated time. test/e2e/deploy/chart.stress-test.ts does it on an API server.
+// A StatefulSet of real replicas shrinks, in simulated time. test/e2e/deploy/chart.nightly-test.ts does it on an API server.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Logger } from "../../../../lib/log/logger.ts";

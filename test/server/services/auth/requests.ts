@@ -276,19 +276,19 @@ export const phases: readonly (readonly Row[])[] = [
 /** These RPCs have no harmless request, so they are tested separately. */
 export const rowsTestedElsewhere: readonly RpcPath[] = [
   `${auth}AuthDisable`,
-  // In test/server/lifecycle/join.test.ts.
+  // In test/server/lifecycle/join.nightly-test.ts.
   "/quoratepb.Membership/Resize",
-  // In test/server/services/quotas.test.ts.
+  // In test/server/services/quotas.nightly-test.ts.
   "/quoratepb.Quota/QuotaSet",
   "/quoratepb.Quota/RateLimitSet",
   "/quoratepb.Quota/QuotaList",
   "/quoratepb.Quota/TopPrefixes",
   "/quoratepb.Quota/TopClients",
-  // In test/server/pki/tokens.test.ts.
+  // In test/server/pki/tokens.nightly-test.ts.
   "/quoratepb.JoinTokens/TokenCreate",
   "/quoratepb.JoinTokens/TokenList",
   "/quoratepb.JoinTokens/TokenRevoke",
-  // In test/server/pki/applications.test.ts.
+  // In test/server/pki/applications.nightly-test.ts.
   "/quoratepb.Certificates/CertificateRenew",
   "/quoratepb.Certificates/CertificateStored",
   "/quoratepb.Certificates/CertificateMark",
@@ -296,7 +296,7 @@ export const rowsTestedElsewhere: readonly RpcPath[] = [
   "/quoratepb.Certificates/CertificateList",
   "/quoratepb.Certificates/CertificateRevoke",
   "/quoratepb.Certificates/RecoverySet",
-  // In test/recipes/session/lease-binding.test.ts.
+  // In test/recipes/session/lease-binding.nightly-test.ts.
   "/quoratepb.LeaseBinding/Bind",
   // In ../history.test.ts.
   "/quoratepb.History/RevisionAt",

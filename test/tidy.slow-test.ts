@@ -518,7 +518,7 @@ test("every product file is reachable from an entry point", () => {
 
 test("no test is marked skip, todo or only", () => {
   const pattern = /\b(?:test|it|describe)\.(?:skip|todo|only)\b|\{\s*(?:skip|todo|only):\s*true/;
-  const found = sources.filter((file) => file !== "test/tidy.test.ts" && pattern.test(textOf.get(file) ?? ""));
+  const found = sources.filter((file) => file !== "test/tidy.slow-test.ts" && pattern.test(textOf.get(file) ?? ""));
   assert.deepEqual(found, []);
 });
 

@@ -1,4 +1,4 @@
-// The README's single member grows to three machines, with default settings. test/server/lifecycle/join.test.ts is the
+// The README's single member grows to three machines, with default settings. test/server/lifecycle/join.nightly-test.ts is the
 // reduced version on loopback.
 import assert from "node:assert/strict";
 import { mkdirSync, rmSync } from "node:fs";

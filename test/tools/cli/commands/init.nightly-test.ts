@@ -86,7 +86,7 @@ test("three commands in network namespaces give three members with mutual TLS an
     /permission denied/,
   );
 
-  // test/server/pki/enrollment.test.ts covers the rest with members in one process.
+  // test/server/pki/enrollment.nightly-test.ts covers the rest with members in one process.
   if (!isLongRun) return;
   const create = async (ttl: string): Promise<string> =>
     JSON.parse(await b.must("token", "create", `--ttl=${ttl}`)).token;

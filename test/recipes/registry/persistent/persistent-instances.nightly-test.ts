@@ -6,8 +6,8 @@ import { Election, type PersistentCheck, Registry } from "../../../../recipes/in
 import { changeState } from "../../../../recipes/registry/records/persistent-store.ts";
 import { type Client, connect, InvalidArgumentError } from "../../../../sdk/index.ts";
 import { waitFor } from "../../../support/wait.ts";
-import { goAddresses, startHttpTarget, untilInstance } from "../../registry/health-support.ts";
 import { eachTarget, keysBelow } from "../../support.ts";
+import { goAddresses, startHttpTarget, untilInstance } from "../health-support.ts";
 
 const fast = { interval: 10, timeout: "30s" } as const;
 const loopback = { allow: ["127.0.0.1:*"], minInterval: 10 } as const;

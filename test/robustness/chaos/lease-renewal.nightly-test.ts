@@ -7,7 +7,7 @@ import { isLongRun } from "../../support/iterations.ts";
 import { waitFor } from "../../support/wait.ts";
 import { Cluster } from "./cluster/cluster.ts";
 
-// Only at full size does the deletion outlast a TTL. test/server/core/replica/lease-renewal.test.ts covers the mechanism.
+// Only at full size does the deletion outlast a TTL. test/server/core/replica/lease-renewal.slow-test.ts covers the mechanism.
 const [keys, ttl] = isLongRun ? [400_000, "2s" as const] : [2000, "30s" as const];
 
 test("renewed leases survive a put that waits behind a large deletion", async () => {

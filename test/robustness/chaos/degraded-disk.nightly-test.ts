@@ -191,7 +191,7 @@ describe("a full disk", DataVolume.requiresMount(), () => {
     assert.deepEqual(cluster.unexpectedEnds, []);
   });
 
-  // Filling a volume with empty keys takes long. test/server/core/storage/buffered-backend.test.ts covers the mechanism.
+  // Filling a volume with empty keys takes long. test/server/core/storage/buffered-backend.slow-test.ts covers the mechanism.
   if (isLongRun) {
     test("a member recovers although the tombstones of its deletion do not fit into the reserve", async () => {
       await using cluster = await Cluster.start({ size: 1, smallDisk });

@@ -1,4 +1,4 @@
-// The part of the fault-pair checker that runs for every change. test/recipes/ownership/fault-pairs.test.ts has more pairs.
+// The part of the fault-pair checker that runs for every change. test/recipes/ownership/fault-pairs.nightly-test.ts has more pairs.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { explore } from "./fault-pairs/explore.ts";
