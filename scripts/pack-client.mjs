@@ -16,7 +16,7 @@ const readme = "sdk/README.md";
 
 const link = /\[([^\]]*)\]\((?!https?:)([^)#]+)(#[^)]*)?\)/g;
 /** Examples import each other, so a link to one copies all of them. */
-const examples = "recipes/examples";
+const examples = "examples";
 
 /** Excludes the source files that the design pages link to. */
 const isPackaged = (path) =>

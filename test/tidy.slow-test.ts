@@ -33,7 +33,7 @@ const layers: { readonly [path: string]: readonly string[] } = {
   "sdk/": ["proto/gen/"],
   "recipes/": ["sdk/index.ts", "sdk/for-recipes.ts", "sdk/internal/"],
   // Examples import the package by name, as users do.
-  "recipes/examples/": [],
+  "examples/": [],
   "server/lib/": lib,
   "server/core/raft/": lib,
   "server/core/storage/": lib,
@@ -204,7 +204,7 @@ function mayImport(file: string, target: string): boolean {
   if (target.startsWith("package:"))
     return startsWithAny(file, [
       "test/",
-      "recipes/examples/",
+      "examples/",
       ...(packageHomes[target.slice("package:".length)] ?? []),
     ]);
   if (target.startsWith("node:")) {
@@ -293,7 +293,7 @@ test("the server uses timers that support delays above 2^31 ms", () => {
 /** Returns the files of the SDK and the recipes whose code matches `pattern`. The examples are applications. */
 const clientFilesWith = (pattern: RegExp): string[] =>
   sources
-    .filter((file) => /^(sdk|recipes)\//.test(file) && !file.startsWith("recipes/examples/"))
+    .filter((file) => /^(sdk|recipes)\//.test(file) && !file.startsWith("examples/"))
     .filter((file) => pattern.test(withoutComments(textOf.get(file) ?? "")));
 
 test("the SDK and the recipes use no timers, time or randomness of Node.js directly", () => {
@@ -505,7 +505,7 @@ test("every product file is reachable from an entry point", () => {
     "tools/console/app/main.tsx",
   ];
   // Examples and tests are entry points.
-  const programs = ["recipes/examples/", "test/"];
+  const programs = ["examples/", "test/"];
   for (const file of sources) {
     const isStarted = programs.some((dir) => file.startsWith(dir));
     if (entries.includes(file) || file.endsWith("-worker.ts") || isStarted) visit(file);

@@ -7,7 +7,7 @@ import { repositoryRoot } from "../../support/paths.ts";
 import { launchNode, type TestProcess } from "../../support/process.ts";
 
 export const examplePath = (program: string): string =>
-  join(repositoryRoot, "dist", "recipes", "examples", `${program}.js`);
+  join(repositoryRoot, "dist", "examples", `${program}.js`);
 
 export interface RunningShop extends AsyncDisposable {
   readonly main: TestProcess;
