@@ -91,7 +91,7 @@ await_simulations() {
   sim_status=0
   if ! timeout --foreground "$1m" tail --pid="$sim_pid" -f /dev/null; then
     stop_simulations
-    echo "failed to finish the simulations: they still ran $1 minutes after the other checks; run npm test -- --sim" >>"$sim_output"
+    echo "failed to finish the simulations: they still ran $1 minutes after the other checks; run npm test -- robustness/sim/" >>"$sim_output"
     sim_status=1
   fi
   wait "$sim_pid" || sim_status=$?

@@ -1,17 +1,17 @@
 // A seeded pseudorandom number generator, which makes the server and its tests reproducible. Not cryptographically
 // secure.
 
-export interface Random {
+export interface SeededRandom {
   /** Returns a number in [0, 1). */
   next(): number;
   /** Returns an integer in [0, boundExclusive). `boundExclusive` must be at least 1. */
   below(boundExclusive: number): number;
   /** Returns an independent generator derived from the seed and `label`. Drawing from it does not advance this one. */
-  fork(label: string): Random;
+  fork(label: string): SeededRandom;
 }
 
 /** Creates a deterministic xoshiro128** generator, seeded with splitmix32. */
-export function createRandom(seed: number): Random {
+export function createRandom(seed: number): SeededRandom {
   let mix = seed >>> 0;
   const splitmix = (): number => {
     mix = (mix + 0x9e3779b9) >>> 0;

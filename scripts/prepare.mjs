@@ -28,12 +28,11 @@ import { npmCommand, ownNpmOptions } from "./npm.mjs";
 
 const root = join(dirname(fileURLToPath(import.meta.url)), "..");
 const dist = join(root, "dist");
-const productDirs = ["server", "tools", "sdk", "recipes", "proto/gen"];
+const productDirs = ["lib", "proto", "sdk", "recipes", "server", "tools", "examples"];
 const installStamp = join(root, "node_modules", ".quorate-install");
 const toolsStamp = join(root, "node_modules", ".quorate-tools");
 const programStamp = join(dist, ".program");
 const packageStamp = join(dist, ".package");
-const buildStamp = join(dist, ".build");
 const lockPrefix = ".build-lock-";
 const maxLockRetryMs = 500;
 const lockTimeoutMinutes = 20;
@@ -152,7 +151,6 @@ function digestOf(sourceDirs) {
 }
 
 const programDigest = () => digestOf(productDirs);
-const buildDigest = () => digestOf([...productDirs, "test"]);
 
 function compile(what, project, ...args) {
   run(what, process.execPath, [join(root, "node_modules", "typescript", "bin", "tsc"), "-p", project, ...args]);
@@ -201,16 +199,6 @@ async function buildPackageStage() {
   writeFileSync(packageStamp, digest);
 }
 
-function buildTestStage() {
-  const digest = buildDigest();
-  if (isCurrent(buildStamp, digest)) return;
-  // Only the tests can be stale, because any other change repeats the first stage, which empties dist/.
-  for (const path of [buildStamp, join(dist, "test")]) rmSync(path, { recursive: true, force: true });
-  compileMore("checking types and compiling the tests", root);
-  compile("type-checking the console", join(root, "tools", "console", "app"));
-  writeFileSync(buildStamp, digest);
-}
-
 /** Records the commit for server/version.ts. Not part of the build digest, so a commit does not force a rebuild. */
 function recordCommit() {
   if (!existsSync(join(root, ".git"))) return;
@@ -232,20 +220,20 @@ function isInstallingHere() {
 
 const has = (flag) => process.argv.includes(flag);
 if (has("--unless-installing") && isInstallingHere()) process.exit(0);
-const needsPackage = !has("--program");
-const needsTests = needsPackage && !has("--package");
+const needsProgram = !has("--install");
+const needsPackage = needsProgram && !has("--program");
+const needsTests = !has("--program") && !has("--package");
 const [ofLockfile, ofProduct] = [installDigest(), programDigest()];
 const isBuilt =
   isCurrent(installStamp, ofLockfile) &&
-  isCurrent(programStamp, ofProduct) &&
+  (!needsProgram || isCurrent(programStamp, ofProduct)) &&
   (!needsPackage || isCurrent(packageStamp, ofProduct)) &&
-  (!needsTests || (isCurrent(toolsStamp, ofLockfile) && isCurrent(buildStamp, buildDigest())));
+  (!needsTests || isCurrent(toolsStamp, ofLockfile));
 if (has("--force-build") || !isBuilt) {
   await lock();
   // Each step checks again, because the previous holder of the lock may have done it.
   install(needsTests);
-  await buildProgramStage(has("--force-build"));
+  if (needsProgram) await buildProgramStage(has("--force-build"));
   if (needsPackage) await buildPackageStage();
-  if (needsTests) buildTestStage();
 }
-recordCommit();
+if (needsProgram) recordCommit();

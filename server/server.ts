@@ -3,13 +3,13 @@
 import { randomInt } from "node:crypto";
 import { join } from "node:path";
 import { onBrokenInvariant } from "../lib/assert.ts";
-import { type Logger, MutableLogLevel } from "../lib/log/logger.ts";
+import { MutableLogLevel, type StructuredLogger } from "../lib/log/logger.ts";
 import { preferFamilyOf } from "../lib/net/system-dual-stack.ts";
 import { descriptorsInUse, maxDescriptors } from "../lib/process/system-descriptors.ts";
 import { prepareForTransfers } from "../lib/process/system-thread.ts";
 import { createRandom } from "../lib/seeded-random.ts";
 import type { Clock } from "../lib/time/clock.ts";
-import { sleep } from "../lib/time/sleep.ts";
+import { sleepUnref } from "../lib/time/sleep.ts";
 import { keepProcessAlive, systemClock } from "../lib/time/system-clock.ts";
 import { Snapshots } from "./backup/snapshots.ts";
 import type { MemberConfig } from "./config.ts";
@@ -110,7 +110,7 @@ import { gitSha, productVersion } from "./version.ts";
 /** Options of {@link startMember}. */
 export interface StartOptions {
   /** Receives all log output. Pass `silentLogger` to discard it. */
-  readonly logger: Logger;
+  readonly logger: StructuredLogger;
   /** Allows changing the log level at runtime from the member's machine. Default: changes have no effect. */
   readonly logLevel?: MutableLogLevel;
   /**
@@ -850,7 +850,7 @@ async function waitForFirstRead(replica: Replica, clock: Clock): Promise<void> {
       // Keep retrying until there is a quorum.
       if (!(error instanceof ReplicaError) || !["timed-out", "stalled", "other-history"].includes(error.code))
         throw error;
-      await sleep(clock, 100);
+      await sleepUnref(clock, 100);
     }
   }
 }
@@ -867,7 +867,7 @@ async function runInitialCorruptionCheck(replica: Replica): Promise<void> {
   );
 }
 
-function reportRole(metrics: PrometheusMetrics, logger: Logger, identity: Identity, state: RoleState): void {
+function reportRole(metrics: PrometheusMetrics, logger: StructuredLogger, identity: Identity, state: RoleState): void {
   metrics.gauge("etcd_server_has_leader").set(state.leader === undefined ? 0 : 1);
   metrics.gauge("etcd_server_is_leader").set(state.role === "leader" ? 1 : 0);
   logger.child("replica/replica").log("info", "raft state changed", {

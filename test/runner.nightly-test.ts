@@ -1,9 +1,9 @@
-// scripts/test.mjs and the CI scripts: every test belongs to a suite that CI runs, and a skipped test fails CI.
+// scripts/test.ts and the CI scripts: every test belongs to a suite that CI runs, and a skipped test fails CI.
 import assert from "node:assert/strict";
 import { cpSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { type TestContext, test } from "node:test";
-import { repositoryRoot } from "./support/paths.ts";
+import { quorateProgram, repositoryRoot } from "./support/paths.ts";
 import { run } from "./support/process.ts";
 import { tempDir } from "./support/temp-dir.ts";
 
@@ -11,28 +11,24 @@ const read = (path: string): string => readFileSync(join(repositoryRoot, path), 
 
 /** Runs the script with an empty PATH, so that no program is installed. */
 const runScript = (cwd: string, ...args: readonly string[]) =>
-  run(process.execPath, ["scripts/test.mjs", ...args], { cwd, env: { PATH: "" } });
+  run(process.execPath, ["scripts/test.ts", ...args], { cwd, env: { PATH: "", TEST_QUORATE_MAIN: quorateProgram } });
 
-/** Creates a checkout with a compiled test file for each entry of `tests`. */
-function createCheckout(t: TestContext, tests: Record<string, string>, slow = "", nightly = ""): string {
+/** Creates a checkout with a test file for each entry of `tests`. */
+function createCheckout(t: TestContext, tests: Record<string, string>): string {
   const root = tempDir(t);
   const write = (path: string, text: string): void => {
     mkdirSync(dirname(join(root, path)), { recursive: true });
     writeFileSync(join(root, path), text);
   };
-  for (const name of ["test.mjs", "npm.mjs", "skip-reporter.cjs"]) {
+  for (const name of ["test.ts", "skip-reporter.ts"]) {
     cpSync(join(repositoryRoot, "scripts", name), join(root, "scripts", name));
   }
   write("package.json", '{ "type": "module" }');
-  write("test/slow-tests.txt", slow);
-  write("test/nightly-tests.txt", nightly);
   const imports = `import { describe, test } from "node:test";
-    import { longOnly, requires } from "${new URL("support/requirements.js", import.meta.url)}";
-    import { targets } from "${new URL("support/server-under-test.js", import.meta.url)}";`;
-  for (const [name, body] of Object.entries(tests)) {
-    write(`test/${name}.test.ts`, "");
-    write(`dist/test/${name}.test.js`, imports + body);
-  }
+    import { longOnly, requires } from "${new URL("support/requirements.ts", import.meta.url)}";
+    import { targets } from "${new URL("support/server-under-test.ts", import.meta.url)}";`;
+  for (const [name, body] of Object.entries(tests))
+    write(`test/${name.includes(".") ? name : `${name}.test`}.ts`, imports + body);
   return root;
 }
 
@@ -54,7 +50,7 @@ test("every kind of skip is listed and fails the run, but only with --fail-on-sk
     "subtest: requires etcd",
     "method: no reason given",
     "unfinished: later",
-    "skips.test.js against etcd: requires etcd",
+    "skips.test.ts against etcd: requires etcd",
   ]);
 });
 
@@ -73,32 +69,30 @@ test("without etcd, the migration test fails CI", async () => {
   assert.match(stdout, /snapshots: requires etcd, etcdctl, etcdutl/);
 });
 
-test("a file is in exactly one of the default, slow and nightly suites", async (t) => {
-  const tests = Object.fromEntries(["a", "b", "c"].map((name) => [name, `test("file ${name}", () => {});`]));
-  const root = createCheckout(t, tests, "b.test.ts", "c.test.ts");
-  const filesOf = async (...flags: string[]) => (await runScript(root, ...flags)).stdout.match(/(?<=file )\w/g);
-  assert.deepEqual([await filesOf(), await filesOf("--slow"), await filesOf("--nightly")], [["a"], ["b"], ["c"]]);
-  assert.match((await runScript(createCheckout(t, tests, "b.test.ts", "b.test.ts"))).stderr, /is already listed/);
-  assert.match((await runScript(createCheckout(t, tests, "", "d.test.ts"))).stderr, /failed to find d\.test\.ts/);
+test("the suffix of a file is its suite, and words select within it", async (t) => {
+  const names = ["a.test", "b.slow-test", "c.nightly-test", "d.nightly-test"];
+  const root = createCheckout(t, Object.fromEntries(names.map((name) => [name, `test("file ${name}", () => {});`])));
+  const filesOf = async (...args: string[]) => (await runScript(root, ...args)).stdout.match(/(?<=file )\w/g)?.join("");
+  assert.deepEqual([await filesOf(), await filesOf("--slow"), await filesOf("--nightly")], ["a", "b", "cd"]);
+  assert.deepEqual([await filesOf("/a.", "/c."), await filesOf("--nightly", "--except=/c.")], ["ac", "d"]);
+  assert.match((await runScript(root, "--slow", "/c.")).stderr, /no file matches \/c\./);
 });
 
 test("the CI scripts run every suite completely", () => {
   const scripts = read(".ci/run") + read(".ci/nightly");
-  const suites = new Set(
-    readdirSync(join(repositoryRoot, "test"), { recursive: true, encoding: "utf8" }).flatMap(
-      (file) => /(?<=\.)\w+(?=-test\.ts$)|^\w+(?=-tests\.txt$)/.exec(file) ?? [],
-    ),
-  );
-  // Its data is not part of the repository.
-  assert(suites.delete("external"));
-  for (const flag of ["", ...[...suites].map((suite) => ` --${suite}`)]) {
-    assert.match(scripts, new RegExp(`^[^#\\n]* run_tests${flag}( --node \\S+)?$`, "m"));
-  }
-  assert.doesNotMatch(scripts, /^[^#\n]*(npm test|test\.mjs)/m, "use run_tests, which fails on a skipped test");
+  const files = readdirSync(join(repositoryRoot, "test"), { recursive: true, encoding: "utf8" });
+  const suffixes = new Set(files.flatMap((file) => /(?<=\.)(?:\w+-)?test(?=\.ts$)/.exec(file) ?? []));
+  assert.deepEqual([...suffixes].sort(), ["nightly-test", "slow-test", "test"]);
+  const sims = "robustness/sim/";
+  for (const args of [
+    "",
+    ...["slow", "nightly"].flatMap((suite) => [` --${suite} --bundle ${sims}`, ` --${suite} --except ${sims}`]),
+  ])
+    assert.match(scripts, new RegExp(`^[^#\\n]* run_tests${args}$`, "m"));
+  assert.doesNotMatch(scripts, /^[^#\n]*(npm test|test\.ts)/m, "use run_tests, which fails on a skipped test");
 });
 
 test("npm test has the central tests of the main jobs", () => {
-  const listed = `${read("test/slow-tests.txt")}\n${read("test/nightly-tests.txt")}`.split(/\r?\n/);
   const recipes = [
     "registry/registry",
     "registry/resolver/resolver",
@@ -114,6 +108,5 @@ test("npm test has the central tests of the main jobs", () => {
     "sdk/watch/watch",
   ]) {
     assert.notEqual(read(`test/${name}.test.ts`), "");
-    assert(!listed.includes(`${name}.test.ts`), `${name} belongs in the default suite`);
   }
 });

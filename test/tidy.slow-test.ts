@@ -1,5 +1,5 @@
-// Enforces the structure of the source tree: layers (see docs/architecture.md), purity of the core, function length,
-// lint and up-to-date generated code.
+// Enforces the structure of the source tree: layers (see docs/architecture.md), purity of the core, function length and
+// up-to-date generated code.
 import assert from "node:assert/strict";
 import { execFileSync, spawnSync } from "node:child_process";
 import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
@@ -11,10 +11,9 @@ import { API } from "typescript/sync";
 import { repositoryRoot } from "./support/paths.ts";
 import { requires } from "./support/requirements.ts";
 
-/** Small utilities, which the server and the tools share with the SDK. */
-const lib = ["server/lib/", "sdk/internal/"];
-const core = [...lib, "server/core/"];
-const client = [...lib, "sdk/index.ts", "sdk/for-recipes.ts"];
+const lib = ["lib/", "server/lib/"];
+const core = [...lib, "server/core/", "proto/renewable-certificate.ts"];
+const client = ["lib/", "sdk/index.ts", "sdk/for-recipes.ts", "sdk/internal/", "server/lib/"];
 const startup = [...core, "server/config.ts", "server/backup/", "server/peers/", "server/pki/", "server/transport/"];
 const member = [
   ...startup,
@@ -29,9 +28,10 @@ const member = [
  * with. The linter cannot state this, because it matches the text of an import, in which `../lib/` may be any of three.
  */
 const layers: { readonly [path: string]: readonly string[] } = {
-  "proto/gen/": [],
-  "sdk/": ["proto/gen/"],
-  "recipes/": ["sdk/index.ts", "sdk/for-recipes.ts", "sdk/internal/"],
+  "lib/": [],
+  "proto/": [],
+  "sdk/": ["lib/", "proto/"],
+  "recipes/": ["lib/", "sdk/index.ts", "sdk/for-recipes.ts", "sdk/internal/"],
   // Examples import the package by name, as users do.
   "examples/": [],
   "server/lib/": lib,
@@ -57,14 +57,22 @@ const layers: { readonly [path: string]: readonly string[] } = {
   "server/lifecycle/bootstrap/": [...startup, "server/lifecycle/datadir/"],
   "server/lifecycle/": member,
   "server/member/": [...member, "server/lifecycle/"],
-  "server/": [...client, "server/"],
+  "server/": [...client, "server/", "proto/"],
+  "tools/sidecar-hosts.ts": [],
   "tools/proxy/": [...client, "server/transport/", "server/services/", "proto/gen/"],
-  "tools/discovery/": [...client, "recipes/for-tools.ts"],
-  "tools/diagnostics/": [...lib, "sdk/", "recipes/for-tools.ts", "tools/discovery/", "proto/gen/"],
+  "tools/discovery/": [...client, "tools/sidecar-hosts.ts", "recipes/for-tools.ts"],
+  "tools/diagnostics/": [...lib, "sdk/", "recipes/for-tools.ts", "tools/discovery/", "proto/"],
   "tools/console/shared/": ["tools/diagnostics/history-types.ts"],
   "tools/console/app/": ["tools/console/shared/", "lib/text/shell-quote.ts", "lib/time/backoff.ts"],
-  "tools/console/": [...client, "recipes/for-tools.ts", "tools/diagnostics/", "tools/console/shared/", "proto/gen/"],
-  "tools/cli/": ["sdk/", "recipes/for-tools.ts", "server/", "tools/", "proto/gen/"],
+  "tools/console/": [
+    ...client,
+    "tools/sidecar-hosts.ts",
+    "recipes/for-tools.ts",
+    "tools/diagnostics/",
+    "tools/console/shared/",
+    "proto/gen/",
+  ],
+  "tools/cli/": ["lib/", "sdk/", "recipes/for-tools.ts", "server/", "tools/", "proto/"],
   "test/": [""],
 };
 
@@ -120,6 +128,9 @@ const packageHomes: { readonly [name: string]: readonly string[] } = {
 const pureBuiltIns: { readonly [path: string]: readonly string[] | "any" } = {
   "server/lib/": ["node:buffer", "node:net", "node:zlib"],
   "server/lib/system/": "any",
+  "lib/bytes/": ["node:buffer", "node:zlib"],
+  "lib/collections/": [],
+  "lib/text/": ["node:buffer"],
   "server/lib/metrics/prometheus-metrics.ts": "any",
   "server/core/raft/": [],
   "server/core/state/": ["node:crypto", "node:zlib"],
@@ -143,6 +154,8 @@ const topLevel = [
   "package.json",
   "package-lock.json",
   "tsconfig.json",
+  "lib",
+  "examples",
   "server",
   "tools",
   "sdk",
@@ -163,7 +176,7 @@ function filesBelow(dir: string): string[] {
     .sort();
 }
 
-const sources = ["server", "tools", "sdk", "recipes", "proto/gen", "test"]
+const sources = ["lib", "proto", "sdk", "recipes", "server", "tools", "examples", "test"]
   .flatMap(filesBelow)
   .filter((file) => /\.tsx?$/.test(file));
 const textOf = new Map(sources.map((file) => [file, readFileSync(join(repositoryRoot, file), "utf8")]));
@@ -202,11 +215,7 @@ const pathIn = (table: object, file: string): string | undefined =>
 function mayImport(file: string, target: string): boolean {
   const startsWithAny = (text: string, paths: readonly string[] = []) => paths.some((path) => text.startsWith(path));
   if (target.startsWith("package:"))
-    return startsWithAny(file, [
-      "test/",
-      "examples/",
-      ...(packageHomes[target.slice("package:".length)] ?? []),
-    ]);
+    return startsWithAny(file, ["test/", "examples/", ...(packageHomes[target.slice("package:".length)] ?? [])]);
   if (target.startsWith("node:")) {
     const allowed = pureBuiltIns[pathIn(pureBuiltIns, file) ?? ""] ?? "any";
     return allowed === "any" || allowed.includes(target);
@@ -282,7 +291,8 @@ test("the server uses timers that support delays above 2^31 ms", () => {
   // The console's pages use the browser's timers, with short delays.
   const others = ["lib/time/system-clock.ts", "tools/console/app/"];
   const files = sources.filter(
-    (name) => /^(server|tools)\//.test(name) && !others.some((other) => name.startsWith(other)),
+    (name) =>
+      /^(server|tools|lib\/(files|log|net|process))\//.test(name) && !others.some((other) => name.startsWith(other)),
   );
   const bare = files.filter((file) =>
     /(?<!socket\.)\b(setTimeout|setInterval)\b/.test(withoutComments(textOf.get(file) ?? "")),
@@ -290,10 +300,15 @@ test("the server uses timers that support delays above 2^31 ms", () => {
   assert.deepEqual(bare, [], "use a Clock: Node.js timers fire immediately for delays above 24.8 days");
 });
 
-/** Returns the files of the SDK and the recipes whose code matches `pattern`. The examples are applications. */
+/** The SDK, the recipes, and the files of lib/ that they import. */
+const clientFiles = new Set(sources.filter((file) => /^(sdk|recipes)\//.test(file)));
+for (const file of clientFiles)
+  for (const target of importsOf(file)) if (target.startsWith("lib/")) clientFiles.add(target);
+
+/** Returns those of them whose code matches `pattern`. */
 const clientFilesWith = (pattern: RegExp): string[] =>
   sources
-    .filter((file) => /^(sdk|recipes)\//.test(file) && !file.startsWith("examples/"))
+    .filter((file) => clientFiles.has(file))
     .filter((file) => pattern.test(withoutComments(textOf.get(file) ?? "")));
 
 test("the SDK and the recipes use no timers, time or randomness of Node.js directly", () => {
@@ -304,7 +319,7 @@ test("the SDK and the recipes use no timers, time or randomness of Node.js direc
   assert.deepEqual(clientFilesWith(timers), ["lib/time/timers.ts"]);
   assert.deepEqual(clientFilesWith(time), ["lib/time/timers.ts"]);
   // Encryption keys must be unpredictable even in a test. The backoff formula has a default for the server and the CLI.
-  const randomFiles = ["lib/time/backoff.ts", "lib/random.ts", "recipes/config/releases/release-secrets.ts"];
+  const randomFiles = ["lib/random.ts", "lib/time/backoff.ts", "recipes/config/releases/release-secrets.ts"];
   assert.deepEqual(clientFilesWith(random), randomFiles);
 });
 
@@ -318,7 +333,7 @@ test("only the warning function emits warnings", () => {
 
 /** Path prefixes that may use the system's clock or randomness instead of their client's, with the reason. */
 const systemTimeUsers: { readonly [prefix: string]: string } = {
-  "sdk/internal/": "defines them",
+  "lib/": "defines them",
   "sdk/client.ts": "selects them by default",
   "recipes/internal/waiting.ts": "defines systemTiming",
   "recipes/config/config.ts": "a configuration may have no cluster source",
@@ -551,15 +566,6 @@ test("the top level contains only the expected entries", requires("git"), (t) =>
     names.map((name) => name.split("/")[0] ?? "").filter((name) => !name.startsWith(".") && !topLevel.includes(name)),
   );
   assert.deepEqual([...strange], []);
-});
-
-test("formatting and lint", () => {
-  const biome = join(repositoryRoot, "node_modules", "@biomejs", "biome", "bin", "biome");
-  const result = spawnSync(process.execPath, [biome, "check", "--error-on-warnings", "."], {
-    cwd: repositoryRoot,
-    encoding: "utf8",
-  });
-  assert.equal(result.status, 0, result.stdout + result.stderr);
 });
 
 test("generated code is current", () => {

@@ -14,21 +14,16 @@ concurrency:
 
 jobs:
   test:
-    name: Node.js ${{ matrix.node }}
     runs-on: ubuntu-24.04
-    # .ci/run may take 20 minutes, and half as long again on an older Node.js.
-    timeout-minutes: 35
-    strategy:
-      fail-fast: false
-      matrix:
-        node: [22, 24, 26]
+    # .ci/run may take 20 minutes.
+    timeout-minutes: 25
     steps:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
       - uses: actions/setup-node@v5
         with:
-          node-version: ${{ matrix.node }}
+          node-version: 26
           cache: npm
       - uses: actions/setup-go@v6
         with:
@@ -44,14 +39,13 @@ jobs:
 
   # The README's commands on developers' machines. The other suites need Linux.
   development:
-    name: ${{ matrix.os }}, Node.js ${{ matrix.node }}
+    name: ${{ matrix.os }}
     runs-on: ${{ matrix.os }}
     timeout-minutes: 30
     strategy:
       fail-fast: false
       matrix:
         os: [windows-2025, macos-15]
-        node: [22, 26]
     defaults:
       run:
         working-directory: path with spaces
@@ -62,7 +56,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-node@v5
         with:
-          node-version: ${{ matrix.node }}
+          node-version: 26
       - run: npm start version
       - run: npm run pack:client
       - run: npm test

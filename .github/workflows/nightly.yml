@@ -10,13 +10,8 @@ permissions:
 
 jobs:
   test:
-    name: Node.js ${{ matrix.node }}
     runs-on: ubuntu-24.04
-    timeout-minutes: 90
-    strategy:
-      fail-fast: false
-      matrix:
-        node: [22, 24, 26]
+    timeout-minutes: 120
     steps:
       - uses: actions/checkout@v5
         with:
@@ -25,7 +20,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-node@v5
         with:
-          node-version: ${{ matrix.node }}
+          node-version: 26
           cache: npm
       - uses: actions/setup-go@v6
         with:

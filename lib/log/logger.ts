@@ -33,15 +33,15 @@ export type LogFields = { readonly [key: string]: unknown };
 export const auditCaller = "audit";
 
 /** A structured logger. */
-export interface Logger {
+export interface StructuredLogger {
   /** Writes one entry. Must not throw. */
   log(level: LogLevel, message: string, fields?: LogFields): void;
   /** Returns a logger whose entries have `caller` as their source, in the form `module/file` without an extension. */
-  child(caller: string): Logger;
+  child(caller: string): StructuredLogger;
 }
 
 /** A logger that discards every message. */
-export const silentLogger: Logger = {
+export const silentLogger: StructuredLogger = {
   log: () => undefined,
   child: () => silentLogger,
 };
@@ -50,7 +50,7 @@ export const silentLogger: Logger = {
 type ApplicationLogger = { readonly [Level in Exclude<LogLevel, "fatal">]: (fields: object, message: string) => void };
 
 /** Adapts the logger of a program that embeds a member. Without one, messages are discarded. */
-export function toServerLogger(logger: ApplicationLogger | undefined, bindings: LogFields = {}): Logger {
+export function toServerLogger(logger: ApplicationLogger | undefined, bindings: LogFields = {}): StructuredLogger {
   if (logger === undefined) return silentLogger;
   return {
     log: (level, message, fields) => logger[level === "fatal" ? "error" : level]({ ...bindings, ...fields }, message),

@@ -1,7 +1,7 @@
 // Log sampling: a repeated message is logged a limited number of times per period, and then only counted. Code that
 // clients can trigger, such as a listener, therefore needs no rate limit of its own.
 import type { Clock } from "../time/clock.ts";
-import type { LogFields, Logger, LogLevel } from "./logger.ts";
+import type { LogFields, LogLevel, StructuredLogger } from "./logger.ts";
 
 const periodMs = 60_000;
 /** Maximum entries per bucket and period. */
@@ -22,11 +22,16 @@ interface Bucket {
 }
 
 /** Wraps `logger` with sampling. Debug and fatal entries are never dropped. */
-export function createSampledLogger(logger: Logger, clock: Clock): Logger {
+export function createSampledLogger(logger: StructuredLogger, clock: Clock): StructuredLogger {
   return childOf(logger, "", new Map(), clock);
 }
 
-function childOf(logger: Logger, caller: string, buckets: Map<string, Bucket>, clock: Clock): Logger {
+function childOf(
+  logger: StructuredLogger,
+  caller: string,
+  buckets: Map<string, Bucket>,
+  clock: Clock,
+): StructuredLogger {
   const startPeriod = (name: string, level: LogLevel, message: string, linesLeft: number): Bucket => {
     const bucket: Bucket = { linesLeft, dropped: 0, lastFields: undefined };
     buckets.set(name, bucket);

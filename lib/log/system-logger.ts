@@ -1,7 +1,7 @@
 // Formats log entries as lines of text. The JSON format uses etcd's keys, so existing log tooling works. Lines are
 // passed to the caller's `write`, which must not throw.
 import { escapeControls } from "../text/escape-controls.ts";
-import { auditCaller, type LogFields, type Logger, type LogLevel, logLevelRank } from "./logger.ts";
+import { auditCaller, type LogFields, type LogLevel, logLevelRank, type StructuredLogger } from "./logger.ts";
 
 /**
  * - `json`: one object per line, `{"level","ts","caller","msg",...}`.
@@ -19,7 +19,7 @@ export interface SystemLoggerOptions {
 }
 
 /** Creates a logger. `caller` is the source reported in entries; `child` overrides it. */
-export function createSystemLogger(options: SystemLoggerOptions, caller = "quorate"): Logger {
+export function createSystemLogger(options: SystemLoggerOptions, caller = "quorate"): StructuredLogger {
   const { format, write } = options;
   const toLine = formats[format];
   // Only --audit-log may turn the audit log off. A terminal keeps no record, so the level applies there.

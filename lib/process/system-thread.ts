@@ -3,14 +3,17 @@ import { constants, getPriority, setPriority } from "node:os";
 import { Worker, type WorkerOptions } from "node:worker_threads";
 
 /**
- * Starts a worker thread.
- * @param from The caller's `import.meta.url`. The worker's script is in the same directory and has the same extension.
+ * Returns the location of a script that a module starts. It is TypeScript if the module runs from its source.
+ * @param from The caller's `import.meta.url`. The script is in the same directory.
  * @param name The script's file name without the extension.
  */
+export const scriptBeside = (from: string, name: string): URL =>
+  new URL(`./${name}${from.endsWith(".ts") ? ".ts" : ".js"}`, from);
+
+/** Starts a worker thread with the script that {@link scriptBeside} returns. */
 export function startThread(from: string, name: string, options: WorkerOptions): Worker {
-  const extension = from.endsWith(".ts") ? ".ts" : ".js";
   // Do not inherit Node's command-line options: some, such as `--input-type`, prevent a worker from starting.
-  return new Worker(new URL(`./${name}${extension}`, from), { ...options, execArgv: [] });
+  return new Worker(scriptBeside(from, name), { ...options, execArgv: [] });
 }
 
 /**

@@ -2,7 +2,7 @@
 // See "Cluster identity" in DESIGN.md.
 
 import { createHash } from "node:crypto";
-import type { Logger } from "../../lib/log/logger.ts";
+import type { StructuredLogger } from "../../lib/log/logger.ts";
 import { historyIdIn, lineageOf } from "../core/state/cluster/lineage.ts";
 import { type BackupInfo, formatIdentity, type StoredBackup } from "./location.ts";
 
@@ -11,7 +11,7 @@ export interface BackupLedgerOptions {
   readonly getSetting: (name: string) => string | undefined;
   readonly setSetting: (name: string, value: string) => Promise<void>;
   readonly randomId: () => bigint;
-  readonly logger: Logger;
+  readonly logger: StructuredLogger;
 }
 
 export type Upload = Pick<BackupInfo, "createdAtMs" | "revision">;

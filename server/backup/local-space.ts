@@ -1,10 +1,10 @@
 // Keeps the default backups, which are on the data volume, out of the space that the store needs.
 // See "Default backups" in DESIGN.md.
 import { existsSync } from "node:fs";
-import type { Logger } from "../../lib/log/logger.ts";
+import type { StructuredLogger } from "../../lib/log/logger.ts";
 import { goSize } from "../../lib/text/go-text.ts";
 import type { Clock } from "../../lib/time/clock.ts";
-import { sleep } from "../../lib/time/sleep.ts";
+import { sleepUnref } from "../../lib/time/sleep.ts";
 import { groupByCluster } from "./clusters.ts";
 import type { BackupLocation, StoredBackup } from "./location.ts";
 
@@ -14,7 +14,7 @@ export interface LocalSpaceOptions {
   /** The free space of the volume beyond what the store needs. Negative if the store lacks some. */
   readonly spareBytes: () => number;
   readonly clock: Clock;
-  readonly logger: Logger;
+  readonly logger: StructuredLogger;
 }
 
 const checkIntervalMs = 500;
@@ -74,7 +74,7 @@ export class LocalSpace {
         if (!signal.aborted && error !== lastError) logger.log("warn", "failed to free space for the store", { error });
         lastError = error;
       }
-      await sleep(clock, checkIntervalMs, signal);
+      await sleepUnref(clock, checkIntervalMs, signal);
     }
   }
 

@@ -1,10 +1,10 @@
 // Saves one verified backup per period and prunes old ones. The leader does so for the cluster, and any other member
 // if its location does not get the leader's backups. See "Scheduled backups" in DESIGN.md.
 
-import type { Logger } from "../../lib/log/logger.ts";
+import type { StructuredLogger } from "../../lib/log/logger.ts";
 import type { Metrics } from "../../lib/metrics.ts";
 import type { Clock } from "../../lib/time/clock.ts";
-import { sleep } from "../../lib/time/sleep.ts";
+import { sleepUnref } from "../../lib/time/sleep.ts";
 import { type BackupLedger, isSame, type Upload } from "./ledger.ts";
 import type { LocalSpace } from "./local-space.ts";
 import {
@@ -26,7 +26,7 @@ export interface BackupSchedulerOptions {
   readonly clusterId: bigint;
   readonly memberId: bigint;
   readonly clock: Clock;
-  readonly logger: Logger;
+  readonly logger: StructuredLogger;
   readonly metrics: Metrics;
   readonly isLeader: () => boolean;
   /** Resolves with the current revision once the local state includes all committed writes. */
@@ -127,7 +127,7 @@ export class BackupScheduler {
         else if (this.#isOverdue() || this.#isUnmatched()) await this.#attempt(always, (signal) => this.#match(signal));
       }
       if (isLeader() && clock.nowMs() >= this.#refreshAtMs) await this.#refreshBackups();
-      await sleep(clock, Math.min(maxCheckIntervalMs, intervalMs / 4), signal);
+      await sleepUnref(clock, Math.min(maxCheckIntervalMs, intervalMs / 4), signal);
     }
   }
 
@@ -183,7 +183,7 @@ export class BackupScheduler {
     const deadlineMs = clock.nowMs() + timeoutMs;
     const watch = async (): Promise<void> => {
       while (!signal.aborted && hasRole() && clock.nowMs() < deadlineMs)
-        await sleep(clock, leaderCheckIntervalMs, signal);
+        await sleepUnref(clock, leaderCheckIntervalMs, signal);
       abort.abort(new Error(hasRole() ? "timed out" : "this member is no longer the leader"));
     };
     void watch();

@@ -3,7 +3,7 @@
 import { randomUUID } from "node:crypto";
 import { join } from "node:path";
 import { systemDisk } from "../../lib/files/system-disk.ts";
-import type { Logger } from "../../lib/log/logger.ts";
+import type { StructuredLogger } from "../../lib/log/logger.ts";
 import type { Clock, Timer } from "../../lib/time/clock.ts";
 import { ReplicaError } from "../core/replica/errors.ts";
 import { StateError } from "../core/state/errors.ts";
@@ -27,7 +27,7 @@ export interface SnapshotsOptions {
    */
   readonly dir: string;
   readonly clock: Clock;
-  readonly logger: Logger;
+  readonly logger: StructuredLogger;
   /** Called if a snapshot fails because the store is corrupt. */
   readonly onCorruption?: (error: Error) => void;
   /** Maximum number of concurrent snapshots. Each uses a thread and up to its own size in disk space. Default: 4. */

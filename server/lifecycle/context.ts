@@ -1,6 +1,6 @@
 import { randomBytes } from "node:crypto";
-import type { Logger } from "../../lib/log/logger.ts";
-import type { Random } from "../../lib/seeded-random.ts";
+import type { StructuredLogger } from "../../lib/log/logger.ts";
+import type { SeededRandom } from "../../lib/seeded-random.ts";
 import type { MemberConfig } from "../config.ts";
 import type { Replica } from "../core/replica/replica.ts";
 import type { Transport } from "../core/replica/transport.ts";
@@ -15,8 +15,8 @@ import type { Env } from "./env.ts";
 export interface MemberContext {
   readonly env: Env;
   readonly config: MemberConfig;
-  readonly random: Random;
-  readonly logger: Logger;
+  readonly random: SeededRandom;
+  readonly logger: StructuredLogger;
   readonly metrics: PrometheusMetrics;
   /** Cleanup functions, which run in reverse order when the member stops or its start fails. */
   readonly parts: DisposableStack;

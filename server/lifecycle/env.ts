@@ -2,7 +2,7 @@
 // testing/ provides in-memory ones.
 
 import type { Disk } from "../../lib/files/disk.ts";
-import type { Logger } from "../../lib/log/logger.ts";
+import type { StructuredLogger } from "../../lib/log/logger.ts";
 import type { Metrics } from "../../lib/metrics.ts";
 import type { Clock } from "../../lib/time/clock.ts";
 import type { MemberConfig } from "../config.ts";
@@ -30,7 +30,7 @@ export interface Env {
    *
    * @throws StorageError
    */
-  openStore(dir: string, metrics: Metrics, logger: Logger): Promise<TableStore>;
+  openStore(dir: string, metrics: Metrics, logger: StructuredLogger): Promise<TableStore>;
   /** Whether the store under `dir` has a file that is not empty. Writes nothing. */
   hasStore?(dir: string): boolean;
   /**
@@ -40,7 +40,7 @@ export interface Env {
    */
   checkStore?(dir: string): Promise<void>;
   /** Removes superseded store generations. Called after the open store has been verified against the WAL. */
-  removeObsoleteStores?(dir: string, logger: Logger): Promise<void>;
+  removeObsoleteStores?(dir: string, logger: StructuredLogger): Promise<void>;
 }
 
 export interface MemberDirs {
@@ -52,7 +52,7 @@ export interface MemberDirs {
 }
 
 export interface DirLockHooks {
-  readonly logger: Logger;
+  readonly logger: StructuredLogger;
   /** Called if another process takes over a directory lock. */
   readonly onLost: (error: Error) => void;
   /** Registers a function that releases a lock, or ends work that needs it. */

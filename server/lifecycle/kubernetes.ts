@@ -2,7 +2,7 @@
 // lists, so no deployment tool prunes it and it outlives the volumes. Only a restore replaces that ID. The member also
 // follows the size of the StatefulSet.
 
-import { sleep } from "../../lib/time/sleep.ts";
+import { sleepUnref } from "../../lib/time/sleep.ts";
 import { ScaleDown } from "../core/replica/membership/scale-down.ts";
 import { readConfigMap, readReplicas, setConfigMapKey } from "../lib/system/system-kubernetes.ts";
 import type { ClusterCore, MemberContext } from "./context.ts";
@@ -93,7 +93,7 @@ async function updateRecord(context: MemberContext, update: (name: string) => Pr
   const closed = new AbortController();
   parts.add(() => closed.abort());
   const retry = async (): Promise<void> => {
-    await sleep(env.clock, retryMs, closed.signal);
+    await sleepUnref(env.clock, retryMs, closed.signal);
     if (!closed.signal.aborted) await attempt();
   };
   const attempt = (): Promise<void> =>

@@ -1,9 +1,9 @@
 // Assembles automatic membership for a running member: the join handler, the autopilot and the rejoin file. server.ts
 // and the simulator both use it.
 
-import type { Logger } from "../../lib/log/logger.ts";
+import type { StructuredLogger } from "../../lib/log/logger.ts";
 import type { Clock } from "../../lib/time/clock.ts";
-import { sleep } from "../../lib/time/sleep.ts";
+import { sleepUnref } from "../../lib/time/sleep.ts";
 import type { MemberConfig } from "../config.ts";
 import { ReplicaError } from "../core/replica/errors.ts";
 import { Autopilot } from "../core/replica/membership/autopilot.ts";
@@ -31,7 +31,7 @@ export interface MembershipOptions
   /** Returns an unpredictable 64-bit number. */
   readonly randomId: () => bigint;
   readonly clock: Clock;
-  readonly logger: Logger;
+  readonly logger: StructuredLogger;
   readonly onFailed: (error: unknown) => void;
 }
 
@@ -156,7 +156,7 @@ export class Membership {
           delayMs = writeRetryMs;
         } else throw error;
       }
-      await sleep(clock, delayMs, signal);
+      await sleepUnref(clock, delayMs, signal);
     }
   }
 

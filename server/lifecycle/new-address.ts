@@ -1,7 +1,7 @@
 // Replaces a member with managed certificates that has restarted at a new address. It never takes that address under its
 // old ID, because it may be a copy of a member that still votes. It keeps its data until a leader allows the replacement.
 
-import { sleep } from "../../lib/time/sleep.ts";
+import { sleepUnref } from "../../lib/time/sleep.ts";
 import { areSameUrls } from "../core/replica/membership/peer-urls.ts";
 import { bytesForRejoin } from "../core/replica/membership/repair-handler.ts";
 import { acceptedFeatureVersions } from "../core/state/feature-version.ts";
@@ -44,7 +44,7 @@ export async function rejoinIfMoved(context: MemberContext, options: MoveOptions
   while (!over.signal.aborted) {
     // Otherwise doctor would advise registering a copy's address whenever its original is down.
     if (hasMoved(context, options)) core.transport.declareCopy(hasCopyMarker(markers));
-    await sleep(env.clock, intervalMs, over.signal);
+    await sleepUnref(env.clock, intervalMs, over.signal);
     if (over.signal.aborted || !hasMoved(context, options)) continue;
     // If its registered URLs still work, the leader probes this very process, which must not pass for its original.
     const unmark = core.replica.health.markLeaving();

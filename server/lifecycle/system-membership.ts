@@ -2,7 +2,7 @@
 
 import { isLocalHost } from "../../lib/net/system-hosts.ts";
 import { shellQuote } from "../../lib/text/shell-quote.ts";
-import { sleep } from "../../lib/time/sleep.ts";
+import { sleepUnref } from "../../lib/time/sleep.ts";
 import type { MemberConfig } from "../config.ts";
 import { ReplicaError } from "../core/replica/errors.ts";
 import { areSameUrls, findPeerUrlProblem } from "../core/replica/membership/peer-urls.ts";
@@ -190,7 +190,7 @@ export async function adoptPeerUrls({ env, config, logger }: MemberContext, repl
         const remedy = `run: quorate member update ${id.toString(16)} --peer-urls=${shellQuote(peerUrls.join())}`;
         return logger.log("error", `failed to register the new peer URLs: ${error.message}; ${remedy}`);
       }
-      await sleep(env.clock, config.electionTimeoutMs);
+      await sleepUnref(env.clock, config.electionTimeoutMs);
     }
   }
 }

@@ -1,6 +1,6 @@
 // Connects the audit log to its sources, which are RPCs and tagged log entries, and to its destination.
 
-import { auditCaller, type LogFields, type Logger } from "../../lib/log/logger.ts";
+import { auditCaller, type LogFields, type StructuredLogger } from "../../lib/log/logger.ts";
 import { createSampledLogger } from "../../lib/log/sampled-logger.ts";
 import { type LogFile, type LogRotation, openLogFile, standardStream } from "../../lib/log/system-log-file.ts";
 import { printable } from "../../lib/log/system-logger.ts";
@@ -16,7 +16,7 @@ import type { CallObserver } from "../transport/grpc/call-observer.ts";
 
 export interface MemberAudit {
   /** The member's logger. It is sampled, and copies entries with an `audit` field to the audit log. */
-  readonly logger: Logger;
+  readonly logger: StructuredLogger;
   /** Wraps `observer` to also audit RPCs and log slow ones. */
   observe(observer: CallObserver): CallObserver;
   close(): void;
@@ -47,7 +47,7 @@ function streamAsFile(name: "stdout" | "stderr"): LogFile {
  */
 export function openAudit(
   config: AuditConfig & Pick<MemberConfig, "name">,
-  serverLog: Logger,
+  serverLog: StructuredLogger,
   clock: Clock,
   metrics: Metrics,
 ): MemberAudit {

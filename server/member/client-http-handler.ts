@@ -3,8 +3,8 @@
 
 import { hostname } from "node:os";
 import { Status } from "nice-grpc-common";
-import type { Logger } from "../../lib/log/logger.ts";
-import type { Random } from "../../lib/seeded-random.ts";
+import type { StructuredLogger } from "../../lib/log/logger.ts";
+import type { SeededRandom } from "../../lib/seeded-random.ts";
 import type { Clock } from "../../lib/time/clock.ts";
 import type { ApiConfig, ListenerConfig } from "../config.ts";
 import type { ReplicaConfig } from "../core/replica/options.ts";
@@ -37,8 +37,8 @@ export interface ClientHttpHandlerOptions {
   /** Records metrics for calls made over HTTP. */
   readonly observer: CallObserver;
   readonly clock: Clock;
-  readonly random: Random;
-  readonly logger: Logger;
+  readonly random: SeededRandom;
+  readonly logger: StructuredLogger;
   readonly clusterId: bigint;
   readonly appliedIndex: () => number;
   /** Serves the version, health and metrics endpoints. */

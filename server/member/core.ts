@@ -2,9 +2,9 @@
 // real files, sockets and time; the simulator supplies fakes. Client and peer listeners are not part of the core.
 import { join } from "node:path";
 import type { Disk } from "../../lib/files/disk.ts";
-import type { Logger } from "../../lib/log/logger.ts";
+import type { StructuredLogger } from "../../lib/log/logger.ts";
 import type { Metrics } from "../../lib/metrics.ts";
-import type { Random } from "../../lib/seeded-random.ts";
+import type { SeededRandom } from "../../lib/seeded-random.ts";
 import type { Clock } from "../../lib/time/clock.ts";
 import { bootstrapSnapshot } from "../core/raft/config.ts";
 import { emptyConfState, noEntryId, type SnapshotMeta } from "../core/raft/types.ts";
@@ -56,8 +56,8 @@ export interface MemberCoreOptions<T extends Transport = Transport> {
   readonly walDir?: string | undefined;
   readonly store: TableStore;
   readonly clock: Clock;
-  readonly random: Random;
-  readonly logger: Logger;
+  readonly random: SeededRandom;
+  readonly logger: StructuredLogger;
   readonly metrics: Metrics;
   /** Overrides the WAL's segment, frame and cache sizes. */
   readonly wal?: Pick<WalOptions, "segmentBytes" | "frameBytes" | "cacheBytes"> | undefined;

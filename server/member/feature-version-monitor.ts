@@ -1,9 +1,9 @@
 // Raises the cluster feature version: to this build's minimum at startup, and further once every member supports a higher
 // one. Records it in the data directory.
 
-import type { Logger } from "../../lib/log/logger.ts";
+import type { StructuredLogger } from "../../lib/log/logger.ts";
 import type { Clock } from "../../lib/time/clock.ts";
-import { sleep } from "../../lib/time/sleep.ts";
+import { sleepUnref } from "../../lib/time/sleep.ts";
 import { ReplicaError } from "../core/replica/errors.ts";
 import type { Replica } from "../core/replica/replica.ts";
 import { systemUser } from "../core/state/auth/auth-command.ts";
@@ -19,7 +19,7 @@ export interface FeatureVersionMonitorOptions {
   /** Durably records the version in the data directory, where it is checked at startup. */
   readonly record: (version: number) => Promise<void>;
   readonly clock: Clock;
-  readonly logger: Logger;
+  readonly logger: StructuredLogger;
   readonly onFailed: (error: unknown) => void;
 }
 
@@ -54,7 +54,7 @@ export class FeatureVersionMonitor {
     const { clock, maxVersion } = this.#options;
     const { signal } = this.#closed;
     while (this.#recordedVersion < maxVersion && !signal.aborted) {
-      await sleep(clock, intervalMs, signal);
+      await sleepUnref(clock, intervalMs, signal);
       await this.#attempt();
     }
   }

@@ -3,7 +3,7 @@
 // A batch takes milliseconds, and any client can keep replays running. A call needs several iterations and libuv accepts only
 // one connection in each, so other work gets as much time as the last batch took, unless there is none.
 
-import type { Logger } from "../../lib/log/logger.ts";
+import type { StructuredLogger } from "../../lib/log/logger.ts";
 import type { Clock } from "../../lib/time/clock.ts";
 import type { CorruptionHandler } from "../core/replica/maintenance/corruption-handler.ts";
 import { CorruptRecordError } from "../core/state/errors.ts";
@@ -14,7 +14,7 @@ const idleTurnMs = 0.05;
 
 export class WatchDriver {
   readonly #clock: Clock;
-  readonly #logger: Logger;
+  readonly #logger: StructuredLogger;
   readonly #hub: () => WatchHub;
   readonly #corruption: () => CorruptionHandler;
   #isScheduled = false;
@@ -23,7 +23,7 @@ export class WatchDriver {
   #yieldUntilMs = 0;
 
   /** @param hub A getter, because the hub is constructed with a reference to {@link WatchDriver.schedule}. */
-  constructor(hub: () => WatchHub, clock: Clock, logger: Logger, corruption: () => CorruptionHandler) {
+  constructor(hub: () => WatchHub, clock: Clock, logger: StructuredLogger, corruption: () => CorruptionHandler) {
     this.#hub = hub;
     this.#clock = clock;
     this.#logger = logger;

@@ -1,7 +1,7 @@
 // Fetches the member list from a running cluster that this member is about to join.
 
-import type { Logger } from "../../lib/log/logger.ts";
-import { sleep } from "../../lib/time/sleep.ts";
+import type { StructuredLogger } from "../../lib/log/logger.ts";
+import { sleepUnref } from "../../lib/time/sleep.ts";
 import type { Member } from "../core/state/cluster/member-codec.ts";
 import { type DialOptions, dial } from "./dial.ts";
 import { unversioned } from "./peer-versions.ts";
@@ -19,7 +19,7 @@ export interface RunningCluster {
 /** Returns the first response, or undefined if no member responds within several rounds. */
 export async function fetchCluster(
   peerUrls: readonly string[],
-  options: DialOptions & { readonly logger: Logger },
+  options: DialOptions & { readonly logger: StructuredLogger },
 ): Promise<RunningCluster | undefined> {
   const { clock, logger } = options;
   for (let round = 0; round < maxRounds && peerUrls.length > 0; round++) {
@@ -31,7 +31,7 @@ export async function fetchCluster(
         logger.log("warn", "failed to fetch the member list from peer", { url, error: String(error) });
       }
     }
-    await sleep(clock, pauseMs);
+    await sleepUnref(clock, pauseMs);
   }
   return undefined;
 }

@@ -4,9 +4,9 @@
 // Log entries have their own connection. On a saturated link they queue for seconds, mostly in the kernel, where nothing
 // can overtake them. Heartbeats, votes, acknowledgements, reads and lease renewals use the control connection.
 
-import type { Logger } from "../../lib/log/logger.ts";
+import type { StructuredLogger } from "../../lib/log/logger.ts";
 import type { Counter, Gauge, Histogram, Metrics } from "../../lib/metrics.ts";
-import type { Random } from "../../lib/seeded-random.ts";
+import type { SeededRandom } from "../../lib/seeded-random.ts";
 import { type Backoff, backoffMs } from "../../lib/time/backoff.ts";
 import type { Timer } from "../../lib/time/clock.ts";
 import type { Message, SnapshotMessage } from "../core/raft/message.ts";
@@ -37,9 +37,9 @@ export interface PeerLinkContext extends Omit<DialOptions, "timeoutMs"> {
   readonly peerVerifier: PeerVerifier;
   readonly versions: PeerVersions;
   readonly timeouts: PeerTimeouts;
-  readonly logger: Logger;
+  readonly logger: StructuredLogger;
   readonly metrics: Metrics;
-  readonly random: Random;
+  readonly random: SeededRandom;
   /** Called when a peer reports that this member was removed from the cluster. */
   readonly onRemoved: (url: string) => void;
   readonly onUnreachable: (id: bigint) => void;
@@ -75,7 +75,7 @@ export class PeerLink {
   readonly peerUrls: readonly string[];
   readonly #context: PeerLinkContext;
   readonly #peerId: bigint;
-  readonly #random: Random;
+  readonly #random: SeededRandom;
   readonly #sentBytes: Counter;
   /** Counts failed connection attempts too, because followers send each other no messages that could fail. */
   readonly #failures: Counter;

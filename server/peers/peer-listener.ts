@@ -3,7 +3,7 @@
 import { once } from "node:events";
 import { createServer, type Server, type Socket } from "node:net";
 import type { TLSSocket } from "node:tls";
-import type { Logger } from "../../lib/log/logger.ts";
+import type { StructuredLogger } from "../../lib/log/logger.ts";
 import type { Counter, Metrics } from "../../lib/metrics.ts";
 import type { Clock } from "../../lib/time/clock.ts";
 import type { NewMemberRequest, NewMemberResponse } from "../core/replica/membership/join-protocol.ts";
@@ -46,7 +46,7 @@ export interface PeerListenerOptions {
   readonly ownId: bigint;
   readonly clock: Clock;
   readonly timeouts: PeerTimeouts;
-  readonly logger: Logger;
+  readonly logger: StructuredLogger;
   readonly metrics: Metrics;
   readonly handler: PeerHandler;
   readonly members: () => readonly Member[];

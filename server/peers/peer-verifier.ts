@@ -7,7 +7,7 @@
 //   majorities overlap, so a second directory for the same member ID is always detected.
 // - Diverged states have different history IDs, and their members exchange no messages.
 
-import type { Logger } from "../../lib/log/logger.ts";
+import type { StructuredLogger } from "../../lib/log/logger.ts";
 import type { Clock } from "../../lib/time/clock.ts";
 import { majoritySize } from "../core/raft/quorum.ts";
 import { ReplicaError } from "../core/replica/errors.ts";
@@ -49,7 +49,7 @@ export interface PeerVerifierOptions {
   /** Resolves when WAL replay has reached the commit index. The history ID is not reliable before that. */
   readonly ready: Promise<void>;
   readonly clock: Clock;
-  readonly logger: Logger;
+  readonly logger: StructuredLogger;
 }
 
 /** A peer rejected this member because it has recorded a different data directory for it. */

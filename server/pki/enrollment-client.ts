@@ -4,11 +4,11 @@ import { once } from "node:events";
 import { readFileSync } from "node:fs";
 import { isIP } from "node:net";
 import { type ConnectionOptions, connect } from "node:tls";
-import type { Logger } from "../../lib/log/logger.ts";
+import type { StructuredLogger } from "../../lib/log/logger.ts";
 import { withLookupHints } from "../../lib/net/own-address.ts";
 import { preferFamilyOf } from "../../lib/net/system-dual-stack.ts";
 import type { Clock } from "../../lib/time/clock.ts";
-import { sleep } from "../../lib/time/sleep.ts";
+import { sleepUnref } from "../../lib/time/sleep.ts";
 import { describeSocketError, readLine } from "../peers/line-reader.ts";
 import { parseListenUrl } from "../transport/listen-url.ts";
 import { generateKeys, keyPem, spkiOf } from "../transport/tls/x509-library.ts";
@@ -29,7 +29,7 @@ export interface EnrollmentOptions {
   /** The hosts of this member's peer URLs. */
   readonly hosts: readonly string[];
   readonly clock: Clock;
-  readonly logger: Logger;
+  readonly logger: StructuredLogger;
   readonly signal: AbortSignal;
 }
 
@@ -137,7 +137,7 @@ async function untilDone(
     }
     if (rejections.length === urls.length)
       throw new EnrollmentError(`failed to ${action} from ${rejections.join("; ")}`);
-    await sleep(clock, delayMs, signal);
+    await sleepUnref(clock, delayMs, signal);
   }
 }
 

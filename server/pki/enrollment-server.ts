@@ -3,10 +3,10 @@
 import { createPublicKey, type KeyObject } from "node:crypto";
 import { isIP } from "node:net";
 import type { TLSSocket } from "node:tls";
-import type { Logger } from "../../lib/log/logger.ts";
+import type { StructuredLogger } from "../../lib/log/logger.ts";
 import { isLoopbackHost } from "../../lib/net/loopback.ts";
 import type { Clock } from "../../lib/time/clock.ts";
-import { sleep } from "../../lib/time/sleep.ts";
+import { sleepUnref } from "../../lib/time/sleep.ts";
 import { ReplicaError } from "../core/replica/errors.ts";
 import type { Replica } from "../core/replica/replica.ts";
 import { endWith, readLine } from "../peers/line-reader.ts";
@@ -35,7 +35,7 @@ export interface EnrollmentServerOptions {
   /** Whether a caller must connect from the hosts that it names. */
   readonly checksAddresses: boolean;
   readonly clock: Clock;
-  readonly logger: Logger;
+  readonly logger: StructuredLogger;
 }
 
 const maxRequests = 32;
@@ -90,7 +90,7 @@ export class EnrollmentServer {
         error: isKnown ? reason : "the member failed to handle the request; see its log",
         isRetryable: !(error instanceof Rejection) || error.isRetryable,
       });
-      await sleep(clock, rejectionPenaltyMs);
+      await sleepUnref(clock, rejectionPenaltyMs);
     } finally {
       timer.cancel();
       this.#slots.splice(this.#slots.indexOf(address), 1);

@@ -2,7 +2,7 @@
 // cannot verify it and so never send a handshake. They are recognized by calling them back.
 import { once } from "node:events";
 import { createServer, type Server } from "node:net";
-import { sleep } from "../../lib/time/sleep.ts";
+import { sleepUnref } from "../../lib/time/sleep.ts";
 import { hostPort, listenOptionsOf, parseListenUrl, tcpTargetsOf } from "../transport/listen-url.ts";
 import { normalizeAddress } from "../transport/tls/certificate.ts";
 import { type EnrollmentOptions, isManagedMember } from "./enrollment-client.ts";
@@ -33,7 +33,7 @@ export async function findFormerPeers(options: FormerPeersOptions): Promise<stri
       servers.push(server);
       await once(server.listen(await listenOptionsOf(parseListenUrl(url), false)), "listening");
     }
-    await sleep(clock, listenMs, signal);
+    await sleepUnref(clock, listenMs, signal);
   } finally {
     await Promise.all(servers.map((server) => new Promise((resolve) => server.close(resolve))));
   }

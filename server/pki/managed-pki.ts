@@ -3,10 +3,10 @@
 
 import { existsSync, readFileSync } from "node:fs";
 import { join } from "node:path";
-import type { Logger } from "../../lib/log/logger.ts";
+import type { StructuredLogger } from "../../lib/log/logger.ts";
 import { shellQuote } from "../../lib/text/shell-quote.ts";
 import type { Clock } from "../../lib/time/clock.ts";
-import { sleep } from "../../lib/time/sleep.ts";
+import { sleepUnref } from "../../lib/time/sleep.ts";
 import { expiryMsOf } from "../../proto/renewable-certificate.ts";
 import { ReplicaError } from "../core/replica/errors.ts";
 import { putSetting } from "../core/replica/membership/records.ts";
@@ -76,7 +76,7 @@ export interface ManagedPkiOptions {
   /** How to add a removed member again, for error messages. */
   readonly recoveryAdvice: string;
   readonly clock: Clock;
-  readonly logger: Logger;
+  readonly logger: StructuredLogger;
   readonly metrics: Pick<PrometheusMetrics, "beforeScrape" | "counter" | "gauge">;
 }
 
@@ -88,7 +88,7 @@ interface MemberIds {
 export class ManagedPki {
   readonly #options: ManagedPkiOptions;
   readonly #dir: PkiDir;
-  readonly #logger: Logger;
+  readonly #logger: StructuredLogger;
   readonly #closed = new AbortController();
   readonly #tasks: Promise<void>[] = [];
   /** Undefined until the member has started; until then the certificates name only the configured hosts. */
@@ -305,7 +305,7 @@ export class ManagedPki {
       } catch (error) {
         if (!(error instanceof ReplicaError) || error.code.startsWith("stopped")) throw error;
         this.#logger.log("warn", "failed to enable RBAC; retrying", { error: error.code });
-        await sleep(clock, electionTimeoutMs, this.#closed.signal);
+        await sleepUnref(clock, electionTimeoutMs, this.#closed.signal);
       }
     }
   }
@@ -471,7 +471,7 @@ export class ManagedPki {
     const { signal } = this.#closed;
     const run = async (): Promise<void> => {
       for (;;) {
-        await sleep(this.#options.clock, intervalMs, signal);
+        await sleepUnref(this.#options.clock, intervalMs, signal);
         if (signal.aborted) return;
         await task();
       }

@@ -19,7 +19,7 @@
 import { dirname } from "node:path/posix";
 import { queueMicrotask } from "../../lib/async/microtask.ts";
 import type { Disk, DiskFile } from "../../lib/files/disk.ts";
-import type { Random } from "../../lib/seeded-random.ts";
+import type { SeededRandom } from "../../lib/seeded-random.ts";
 
 const sectorBytes = 512;
 
@@ -40,7 +40,7 @@ export type DiskFault = "EIO" | "ENOSPC";
 
 export interface MemoryDiskOptions {
   /** Decides which unsynced changes survive a crash. */
-  readonly random: Random;
+  readonly random: SeededRandom;
   /** Receives each asynchronous operation and calls `complete` at most once. Default: completes it in a microtask. */
   readonly schedule?: (operation: DiskOperation, complete: () => void) => void;
   /** Called when an operation completes. Returning an error code makes the operation fail. */

@@ -7,7 +7,7 @@ import { rm } from "node:fs/promises";
 import { connect, createServer, type Server, type Socket } from "node:net";
 import type { TLSSocket } from "node:tls";
 import { EvictionQueue } from "../../lib/collections/eviction-queue.ts";
-import { type Logger, silentLogger } from "../../lib/log/logger.ts";
+import { type StructuredLogger, silentLogger } from "../../lib/log/logger.ts";
 import { unmapped } from "../../lib/net/system-dual-stack.ts";
 import type { Clock } from "../../lib/time/clock.ts";
 import { systemClock } from "../../lib/time/system-clock.ts";
@@ -55,7 +55,7 @@ export interface ConnectionMuxOptions {
    * completes, so gRPC clients use another endpoint instead of sending requests that would fail. Default: false.
    */
   readonly isStarting?: boolean;
-  readonly logger?: Logger;
+  readonly logger?: StructuredLogger;
   readonly clock?: Clock;
   readonly onError?: (error: unknown, path: string) => void;
   /** Called for each rejected connection, for metrics. The details are logged. */
@@ -110,7 +110,7 @@ const evictionTimeoutMs = 5000;
 export class ConnectionMux {
   readonly #options: ConnectionMuxOptions;
   readonly #clock: Clock;
-  readonly #logger: Logger;
+  readonly #logger: StructuredLogger;
   readonly #http: Http1Adapter | undefined;
   readonly #handshakes: HandshakeLimiter;
   readonly #servers: Server[] = [];

@@ -1,13 +1,17 @@
 // Log sampling: repeated entries are logged a few times and then counted.
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { LogFields, Logger } from "../../lib/log/logger.ts";
+import type { LogFields, StructuredLogger } from "../../lib/log/logger.ts";
 import { createSampledLogger } from "../../lib/log/sampled-logger.ts";
 import { VirtualClock } from "../support/virtual-clock.ts";
 
-function open(): { readonly clock: VirtualClock; readonly logger: Logger; readonly lines: [string, LogFields][] } {
+function open(): {
+  readonly clock: VirtualClock;
+  readonly logger: StructuredLogger;
+  readonly lines: [string, LogFields][];
+} {
   const lines: [string, LogFields][] = [];
-  const write = (caller: string): Logger => ({
+  const write = (caller: string): StructuredLogger => ({
     log: (level, message, fields = {}) => lines.push([`${caller} ${level} ${message}`, fields]),
     child: write,
   });

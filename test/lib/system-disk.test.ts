@@ -121,11 +121,11 @@ test("outside Linux, the store's threads fsync each commit and each copy", async
     fs.fsyncSync = () => fs.writeSync(1, "fsync ");
     require("node:module").syncBuiltinESMExports();`;
   fs.writeFileSync(preload, hooks);
-  const urlOf = (path: string): string => JSON.stringify(new URL(`../../../server/${path}`, import.meta.url));
+  const urlOf = (path: string): string => JSON.stringify(new URL(`../../${path}`, import.meta.url));
   const program = `import { writeSync } from "node:fs";
-    import { LmdbStore } from ${urlOf("core/storage/lmdb-store.js")};
-    import { systemClock } from ${urlOf("lib/system/system-clock.js")};
-    import { noMetrics } from ${urlOf("lib/metrics/metrics.js")};
+    import { LmdbStore } from ${urlOf("server/core/storage/lmdb-store.ts")};
+    import { systemClock } from ${urlOf("lib/time/system-clock.ts")};
+    import { noMetrics } from ${urlOf("lib/metrics.ts")};
     const store = new LmdbStore({ dir: "store", clock: systemClock, metrics: noMetrics });
     await store.write([], () => writeSync(1, "written "));
     await store.defragment();

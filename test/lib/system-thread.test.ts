@@ -7,9 +7,9 @@ import { test } from "node:test";
 import { mustRun } from "../support/process.ts";
 
 const program = `
-  const { LmdbStore } = await import(process.env.SERVER + "core/storage/lmdb-store.js");
-  const { systemClock } = await import(process.env.SERVER + "lib/system/system-clock.js");
-  const { noMetrics } = await import(process.env.SERVER + "lib/metrics/metrics.js");
+  const { LmdbStore } = await import(process.env.ROOT + "server/core/storage/lmdb-store.ts");
+  const { systemClock } = await import(process.env.ROOT + "lib/time/system-clock.ts");
+  const { noMetrics } = await import(process.env.ROOT + "lib/metrics.ts");
   const store = new LmdbStore({ dir: process.env.FOLDER, clock: systemClock, metrics: noMetrics });
   await store.write([], () => undefined);
   await store.close();
@@ -19,7 +19,7 @@ const program = `
 test("the store's writer thread starts in an inline script", async () => {
   const dir = mkdtempSync(join(tmpdir(), "quorate-typed-"));
   try {
-    const env = { ...process.env, FOLDER: dir, SERVER: new URL("../../server/", import.meta.url).href };
+    const env = { ...process.env, FOLDER: dir, ROOT: new URL("../../", import.meta.url).href };
     const words = ["--input-type=module", "--eval", program];
     const { stdout } = await mustRun(process.execPath, words, { env });
     assert.match(stdout, /^stored$/m);

@@ -12,13 +12,14 @@ import * as grpc from "@grpc/grpc-js";
 import { transformSync } from "esbuild";
 import * as modules from "../../recipes/everything.ts";
 import { startTestServer, type TestServer } from "../../server/testing/index.ts";
+import { clientPackageDir } from "../support/built.ts";
 import { Faults } from "../support/faults.ts";
 import { repositoryRoot } from "../support/paths.ts";
 import { waitFor } from "../support/wait.ts";
 
 type Package = typeof modules;
 
-const bundlePath = join(repositoryRoot, "dist", "quorate-client", "index.js");
+const bundlePath = join(clientPackageDir, "index.js");
 const bundle = readFileSync(bundlePath, "utf8");
 const { version } = JSON.parse(readFileSync(join(repositoryRoot, "package.json"), "utf8")) as { version: string };
 

@@ -13,7 +13,7 @@ import { repositoryRoot } from "../support/paths.ts";
 import { mustRun } from "../support/process.ts";
 import { tempDir } from "../support/temp-dir.ts";
 
-const moduleUrl = (path: string): string => JSON.stringify(new URL(`../../${path}.js`, import.meta.url));
+const moduleUrl = (path: string): string => JSON.stringify(new URL(`../../${path}.ts`, import.meta.url));
 
 /** Runs `body` with the package as `quorate`, and returns the warnings that it has logged. */
 async function runRestricted(grants: readonly string[], body: string): Promise<string> {
@@ -23,8 +23,7 @@ async function runRestricted(grants: readonly string[], body: string): Promise<s
     const quorate = { ...sdk, ...recipes };
     const logger = { debug() {}, info() {}, warn: (_, text) => console.log(text), error: (_, text) => console.log(text) };
     ${body}`;
-  const network = process.allowedNodeEnvironmentFlags.has("--allow-net") ? ["--allow-net"] : [];
-  const flags = ["--permission", ...network, `--allow-fs-read=${repositoryRoot}`, ...grants];
+  const flags = ["--permission", "--allow-net", `--allow-fs-read=${repositoryRoot}`, ...grants];
   const args = [...flags, "--input-type=module", "--eval", program];
   return (await mustRun(process.execPath, args, { cwd: repositoryRoot, timeoutMs: 120_000 })).stdout;
 }

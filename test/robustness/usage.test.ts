@@ -4,7 +4,7 @@ import { fileURLToPath } from "node:url";
 import { launchNode } from "../support/process.ts";
 
 test("the matrix prints its usage for --help and for an unknown option", async () => {
-  const program = fileURLToPath(new URL("chaos/chaos.js", import.meta.url));
+  const program = fileURLToPath(new URL("chaos/chaos.ts", import.meta.url));
   for (const [option, expected] of [
     ["--help", 0],
     ["--unknown", 2],

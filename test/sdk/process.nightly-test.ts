@@ -16,7 +16,7 @@ import { repositoryRoot } from "../support/paths.ts";
 import { waitFor } from "../support/wait.ts";
 import { eachTarget, rejection } from "./harness.ts";
 
-const sdkUrl = pathToFileURL(join(repositoryRoot, "dist", "sdk", "index.js")).href;
+const sdkUrl = pathToFileURL(join(repositoryRoot, "sdk/index.ts")).href;
 
 /** Runs a program with `connect` and `endpoint` in scope. It must exit on its own. */
 function run(program: string, endpoint: string): { readonly status: number | null; readonly stdout: string } {
@@ -54,7 +54,10 @@ test("importing the SDK loads neither the server nor the gRPC packages", () => {
   );
   const packages = new Set(loaded.map((url) => /node_modules\/((?:@[^/]+\/)?[^/]+)/.exec(url)?.[1]).filter(Boolean));
   assert.deepEqual([...packages].sort(), ["@bufbuild/protobuf", "@exodus/bytes"]);
-  assert(!loaded.some((url) => url.includes("/dist/server/")), "the SDK loads a part of the server");
+  assert(
+    !loaded.some((url) => url.startsWith(new URL("../../server/", import.meta.url).href)),
+    "the SDK loads a part of the server",
+  );
 });
 
 eachTarget((world) => {

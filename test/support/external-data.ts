@@ -1,7 +1,12 @@
-// Reference data that is not part of this repository. Only `*.external-test.ts` files may use it; run them with
-// `QUORATE_EXTERNAL_DATA=DIR npm test -- --external`.
+// Reference data that is not part of this repository.
 import { existsSync } from "node:fs";
 import { resolve } from "node:path";
+import type { Requirement } from "./requirements.ts";
+
+/** Skips a test unless `$QUORATE_EXTERNAL_DATA` is set. CI accepts this skip, because it has no such data. */
+export const withExternalData: Requirement = {
+  skip: !process.env["QUORATE_EXTERNAL_DATA"] && "runs with QUORATE_EXTERNAL_DATA",
+};
 
 /**
  * Resolves a path below `$QUORATE_EXTERNAL_DATA`.

@@ -4,7 +4,7 @@ import { test } from "node:test";
 import { freePorts } from "./free-ports.ts";
 import { launchNode } from "./process.ts";
 
-const program = new URL("./free-ports.js", import.meta.url).href;
+const program = new URL("./free-ports.ts", import.meta.url).href;
 
 /** Allocates ports in a child process, which holds its port block until `end()` is called. */
 async function takeElsewhere(count: number): Promise<{ readonly ports: readonly number[]; end(): Promise<void> }> {

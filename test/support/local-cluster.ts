@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import type { LogFields, Logger } from "../../lib/log/logger.ts";
+import type { LogFields, StructuredLogger } from "../../lib/log/logger.ts";
 import type { Clock, Timer } from "../../lib/time/clock.ts";
 import { systemClock } from "../../lib/time/system-clock.ts";
 import { type Client, connect } from "../../sdk/index.ts";
@@ -109,7 +109,7 @@ export class LocalCluster implements AsyncDisposable {
     const own = typeof flags === "function" ? flags(index) : flags;
     const resolved = await resolveConfig([...memberFlags(this.#specs[index]!), ...withoutBackups(own)], {});
     assert(resolved.kind === "config", JSON.stringify(resolved));
-    const logger: Logger = {
+    const logger: StructuredLogger = {
       log: (_level, message, fields = {}) => {
         this.lines.push({ member: index, message, fields });
         this.onLine({ member: index, message, fields });

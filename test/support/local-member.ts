@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { cpSync, readdirSync, readFileSync, statSync } from "node:fs";
 import { join } from "node:path";
-import { type Logger, silentLogger } from "../../lib/log/logger.ts";
+import { type StructuredLogger, silentLogger } from "../../lib/log/logger.ts";
 import { type RunningMember, startMember } from "../../server/server.ts";
 import { resolveConfig } from "../../tools/cli/serve/resolve-config.ts";
 import { withoutBackups } from "./members.ts";
@@ -12,7 +12,7 @@ export async function startLocalMember(
   dataDir: string,
   onFailed: (error: unknown) => void = (error) => assert.fail(String(error)),
   more: readonly string[] = [],
-  logger: Logger = silentLogger,
+  logger: StructuredLogger = silentLogger,
 ): Promise<RunningMember> {
   const url = "http://127.0.0.1:0";
   const flags = ["--data-dir", dataDir, "--listen-client-urls", url, "--advertise-client-urls", url];

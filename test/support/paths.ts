@@ -1,20 +1,16 @@
-// Paths relative to the compiled tests in dist/test.
-import { existsSync } from "node:fs";
-import { dirname, join } from "node:path";
-import { fileURLToPath } from "node:url";
+// Paths in this checkout, or in the copy of a mutant. built.ts has those of the build.
+import { join } from "node:path";
 
-export const repositoryRoot = join(dirname(fileURLToPath(import.meta.url)), "..", "..", "..");
+export const repositoryRoot = join(import.meta.dirname, "..", "..");
 
-/** The CLI as separate modules, for profiles and for tests that observe module loading. */
-export const unbundledProgram = join(repositoryRoot, "dist", "tools", "cli", "main.js");
-const bundledProgram = join(repositoryRoot, "dist", "bin", "quorate.js");
+/** The source of the CLI, which runs without a build. */
+export const sourceProgram = join(repositoryRoot, "tools", "cli", "main.ts");
 
 /**
- * The CLI entry point. A mutant's build has no bundle. Set `TEST_QUORATE_MAIN` to another build's entry point to run the
- * tests against that build.
+ * The CLI that tests start. `TEST_QUORATE_MAIN` selects another entry point. The runner sets it to the bundle for a whole
+ * suite, because users run that, and it starts several times faster.
  */
-export const quorateProgram =
-  process.env["TEST_QUORATE_MAIN"] ?? (existsSync(bundledProgram) ? bundledProgram : unbundledProgram);
+export const quorateProgram = process.env["TEST_QUORATE_MAIN"] ?? sourceProgram;
 
 /** Set by `npm test -- --executable`. The launcher in process.ts starts it in place of Node.js with {@link quorateProgram}. */
 export const quorateExecutable = process.env["TEST_QUORATE_EXECUTABLE"];

@@ -35,7 +35,7 @@ test("stop escalates to SIGKILL", async () => {
 });
 
 test("a child is killed when its parent exits", async () => {
-  const program = `const { launchNode } = await import(${JSON.stringify(new URL("./process.js", import.meta.url))});
+  const program = `const { launchNode } = await import(${JSON.stringify(new URL("./process.ts", import.meta.url))});
     console.log(String(launchNode(["-e", "${idle}"]).pid));
     process.exit();`;
   const pid = Number((await mustRun(process.execPath, ["--input-type=module", "-e", program])).stdout);

@@ -70,5 +70,5 @@ export function hasEtcdSeries(series: string): boolean {
   return findProgram("etcd") !== undefined && etcdVersion().startsWith(`${series}.`);
 }
 
-/** Skips a test except in `npm test -- --long`. This is the only reason for a skip that scripts/test.mjs accepts in CI. */
+/** Skips a test except in `npm test -- --long`. CI accepts this skip. */
 export const longOnly: Requirement = { skip: !isLongRun && "runs with --long" };

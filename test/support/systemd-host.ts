@@ -4,6 +4,7 @@ import assert from "node:assert/strict";
 import { existsSync, mkdirSync, readdirSync, readFileSync, rmdirSync } from "node:fs";
 import { join } from "node:path";
 import type { Machine } from "./network-namespaces.ts";
+import "./built.ts";
 import { quorateExecutable, repositoryRoot } from "./paths.ts";
 import { type RunResult, run, type TestProcess } from "./process.ts";
 import { waitFor } from "./wait.ts";

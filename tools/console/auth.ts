@@ -3,7 +3,7 @@
 
 import { setMaxListeners } from "node:events";
 import type { Clock } from "../../lib/time/clock.ts";
-import { sleep } from "../../lib/time/sleep.ts";
+import { sleepUnref } from "../../lib/time/sleep.ts";
 import type { Credentials } from "../../sdk/for-recipes.ts";
 import { ignoreDenial } from "../../sdk/for-recipes.ts";
 import { type Client, type ClientOptions, QuorateError } from "../../sdk/index.ts";
@@ -88,7 +88,7 @@ export class Authenticator {
     if (cached === undefined) return this.#refresh;
     // A stale status is safe: if auth was enabled since, the cluster itself rejects anonymous requests.
     const refreshed = this.#refresh.catch(() => cached.isEnabled);
-    const fallback = sleep(clock, authStatusWaitMs, this.#abort.signal).then(() => cached.isEnabled);
+    const fallback = sleepUnref(clock, authStatusWaitMs, this.#abort.signal).then(() => cached.isEnabled);
     return Promise.race([refreshed, fallback]);
   }
 
@@ -132,7 +132,7 @@ export class Authenticator {
       } catch (error) {
         await client.close();
         if (toApiError(error)?.code !== "LOGIN_REQUIRED") throw error;
-        await sleep(this.#options.clock, failedLoginDelayMs, this.#abort.signal);
+        await sleepUnref(this.#options.clock, failedLoginDelayMs, this.#abort.signal);
         throw new ApiError("LOGIN_FAILED", "failed to log in: invalid username or password");
       }
       if (previousId !== undefined) this.#sessions.delete(previousId);

@@ -6,7 +6,7 @@ import type { AddressInfo } from "node:net";
 import { getRequestListener, type Http2Bindings, type HttpBindings } from "@hono/node-server";
 import { Hono } from "hono";
 import { secureHeaders } from "hono/secure-headers";
-import type { Logger } from "../../lib/log/logger.ts";
+import type { StructuredLogger } from "../../lib/log/logger.ts";
 import { bindHostOf } from "../../lib/net/system-dual-stack.ts";
 import { createHttpsServer, type KeyPairSource } from "../../lib/net/system-https.ts";
 import { PipeliningLimit } from "../../lib/net/system-pipelining.ts";
@@ -38,11 +38,9 @@ export interface ConsoleOptions {
   readonly servicePrefix?: string | undefined;
   /** If false, the console is read-only. */
   readonly canWrite: boolean;
-  /** Directory that contains the built UI. */
-  readonly assetsDir: string;
   readonly version: string;
   readonly clock: Clock;
-  readonly logger: Logger;
+  readonly logger: StructuredLogger;
   /** How long a session lasts without user activity. Default: 30 minutes. */
   readonly sessionIdleTimeoutMs?: number;
 }
@@ -118,7 +116,7 @@ export class ConsoleServer {
 
   static async start(options: ConsoleOptions): Promise<ConsoleServer> {
     const { host, port, tls } = options;
-    const assets = new Assets(options.assetsDir);
+    const assets = new Assets();
     const pipelining = new PipeliningLimit();
     const settings = { maxHeaderSize, IncomingMessage: pipelining.IncomingMessage };
     const server = tls === undefined ? createServer(settings) : createHttpsServer(tls, settings);

@@ -1,7 +1,7 @@
 // Finds recently deleted keys. A read at a past revision requires knowing when the key existed, so the deletions are
 // collected with a watch that starts in the past.
 
-import { sleep } from "../../lib/time/sleep.ts";
+import { sleepUnref } from "../../lib/time/sleep.ts";
 import { systemClock } from "../../lib/time/system-clock.ts";
 import {
   bytesCodec,
@@ -140,6 +140,6 @@ export async function replayEvents(
 async function pollProgress(watch: Watch<Uint8Array>, signal: AbortSignal): Promise<void> {
   while (!watch.isEnded) {
     watch.requestProgress();
-    await sleep(systemClock, progressIntervalMs, signal);
+    await sleepUnref(systemClock, progressIntervalMs, signal);
   }
 }

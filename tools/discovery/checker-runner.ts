@@ -1,10 +1,10 @@
 // Runs the health checker of persistent instances. The registry server may start before the cluster is reachable or
 // its user has permission, so a failed start is retried.
 
-import type { Logger } from "../../lib/log/logger.ts";
+import type { StructuredLogger } from "../../lib/log/logger.ts";
 import { createSampledLogger } from "../../lib/log/sampled-logger.ts";
 import type { Clock } from "../../lib/time/clock.ts";
-import { sleep } from "../../lib/time/sleep.ts";
+import { sleepUnref } from "../../lib/time/sleep.ts";
 import { type HealthChecker, Registry } from "../../recipes/for-tools.ts";
 import type { Client } from "../../sdk/index.ts";
 
@@ -21,7 +21,7 @@ export interface CheckerRunnerOptions {
   readonly settings: CheckerSettings;
   readonly prefix: string;
   readonly clock: Clock;
-  readonly logger: Logger;
+  readonly logger: StructuredLogger;
 }
 
 const retryDelayMs = 10_000;
@@ -55,7 +55,7 @@ export class CheckerRunner {
         return checker;
       } catch (error) {
         if (!signal.aborted) logger.log("error", "failed to start the health checker; retrying", { error });
-        await sleep(clock, retryDelayMs, signal);
+        await sleepUnref(clock, retryDelayMs, signal);
       }
     }
     return undefined;

@@ -1,6 +1,6 @@
 // Wires one registry view to the DNS, HTTP and xDS servers, and runs the health checker.
 import { isIP } from "node:net";
-import type { Logger } from "../../lib/log/logger.ts";
+import type { StructuredLogger } from "../../lib/log/logger.ts";
 import { isWildcard } from "../../lib/net/own-address.ts";
 import type { Clock } from "../../lib/time/clock.ts";
 import type { Client } from "../../sdk/index.ts";
@@ -39,7 +39,7 @@ export interface DiscoveryOptions {
   /** Collects query metrics and serves them at `/metrics`. */
   readonly metrics: MetricsPage;
   readonly clock: Clock;
-  readonly logger: Logger;
+  readonly logger: StructuredLogger;
 }
 
 export interface DnsOptions {

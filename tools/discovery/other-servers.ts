@@ -4,9 +4,9 @@ import { lookup } from "node:dns/promises";
 import { get as getHttp } from "node:http";
 import { get as getHttps } from "node:https";
 import { urlToHttpOptions } from "node:url";
-import type { Logger } from "../../lib/log/logger.ts";
+import type { StructuredLogger } from "../../lib/log/logger.ts";
 import type { Clock } from "../../lib/time/clock.ts";
-import { raceTimeout, sleep } from "../../lib/time/sleep.ts";
+import { raceTimeout, sleepUnref } from "../../lib/time/sleep.ts";
 import type { RegistryView } from "./registry-view.ts";
 
 export interface OtherServersOptions {
@@ -14,7 +14,7 @@ export interface OtherServersOptions {
   readonly urls: readonly URL[];
   readonly view: Pick<RegistryView, "onStaleChange">;
   readonly clock: Clock;
-  readonly logger: Logger;
+  readonly logger: StructuredLogger;
 }
 
 /** The header in which `/ready` reports the age of the list. */
@@ -25,7 +25,7 @@ const maxPolledAddresses = 16;
 
 export class OtherServers {
   readonly #options: OtherServersOptions;
-  readonly #logger: Logger;
+  readonly #logger: StructuredLogger;
   readonly #unsubscribe: () => void;
   /** The addresses of each URL. A failed lookup keeps them. */
   readonly #addresses = new Map<URL, readonly string[]>();
@@ -79,7 +79,7 @@ export class OtherServers {
       const details = targets.map(({ url, address }, index) => `${url.host} at ${address}: ${states[index]}`);
       this.#foundNoList = !states.some((state) => ["current", "behind", "stale"].includes(state));
       this.#conclude(states.includes("current"), [...details, ...this.#lookupErrors.values()]);
-      await sleep(clock, pollIntervalMs, signal);
+      await sleepUnref(clock, pollIntervalMs, signal);
     }
   }
 

@@ -1,7 +1,7 @@
 // An in-memory view of all services, shared by the DNS, HTTP and xDS servers. It keeps serving during an outage and
 // reports its staleness.
 
-import type { Logger } from "../../lib/log/logger.ts";
+import type { StructuredLogger } from "../../lib/log/logger.ts";
 import type { Clock, Timer } from "../../lib/time/clock.ts";
 import { type Catalog, type CatalogChange, type MergedInstance, Registry } from "../../recipes/for-tools.ts";
 import { AuthError, type Client } from "../../sdk/index.ts";
@@ -15,7 +15,7 @@ export interface RegistryViewOptions {
   /** The age at which the list counts as stale. Default: 5,000, which exceeds a reconnect or an election. */
   readonly staleAfterMs?: number | undefined;
   readonly clock: Clock;
-  readonly logger: Logger;
+  readonly logger: StructuredLogger;
 }
 
 export interface ServiceView {
@@ -58,7 +58,7 @@ const warningIntervalMs = 60_000;
 
 export class RegistryView {
   readonly #clock: Clock;
-  readonly #logger: Logger;
+  readonly #logger: StructuredLogger;
   readonly #preservation: SelfPreservation;
   readonly #ending = new AbortController();
   readonly #listeners = new Set<ViewListener>();

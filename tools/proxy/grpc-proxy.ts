@@ -1,7 +1,7 @@
 // The composition root of the gRPC proxy, which serves the etcd API in front of a cluster. See DESIGN.md.
 
 import { getHeapStatistics } from "node:v8";
-import type { Logger } from "../../lib/log/logger.ts";
+import type { StructuredLogger } from "../../lib/log/logger.ts";
 import { MemoryBudget } from "../../lib/memory-budget.ts";
 import { type AllowedSites, noOtherSites } from "../../lib/net/foreign-requests.ts";
 import { type HttpTlsOptions, httpGetText } from "../../lib/net/system-http-get.ts";
@@ -57,7 +57,7 @@ export interface GrpcProxyOptions {
   readonly limits: Partial<TransportLimits>;
   readonly keepalive: Partial<KeepaliveOptions>;
   readonly clock: Clock;
-  readonly logger: Logger;
+  readonly logger: StructuredLogger;
 }
 
 interface RangeCall {

@@ -1,5 +1,5 @@
 // Configuration of a Raft node, its defaults and its validation.
-import type { Random } from "../../../lib/seeded-random.ts";
+import type { SeededRandom } from "../../../lib/seeded-random.ts";
 import { membersOf, normalizeConfState } from "./conf-change.ts";
 import type { LogReader } from "./log-reader.ts";
 import type { ConfState, HardState, MemberId, SnapshotMeta } from "./types.ts";
@@ -49,7 +49,7 @@ export type RaftConfig = Partial<RaftOptions> & {
   /**
    * Must be seeded differently after each restart: the session ID of forwarded proposals and reads is drawn from it.
    */
-  readonly random: Random;
+  readonly random: SeededRandom;
   readonly hardState: HardState;
   /**
    * The configuration at `appliedIndex`, or that of a snapshot that has yet to be installed. For a new cluster, see

@@ -1,7 +1,7 @@
 // The state of one Raft node and its role transitions. The fields are shared by raft.ts and the step files, which
 // handle messages, and are private to this directory.
 import { assert } from "../../../lib/assert.ts";
-import type { Random } from "../../../lib/seeded-random.ts";
+import type { SeededRandom } from "../../../lib/seeded-random.ts";
 import { type RaftConfig, type RaftOptions, resolveOptions } from "./config.ts";
 import { ForwardDeduplicator, ForwardQueue } from "./forwarding.ts";
 import type { Message } from "./message.ts";
@@ -44,7 +44,7 @@ export class RaftState {
   readonly options: RaftOptions;
   readonly log: RaftLog;
   readonly tracker: Tracker;
-  readonly #random: Random;
+  readonly #random: SeededRandom;
 
   term: number;
   vote: MemberId | undefined;

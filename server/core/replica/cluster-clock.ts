@@ -1,14 +1,14 @@
 // The wall clock that proposals are stamped with. It is this member's own, unless the other members outvote it, so in a
 // cluster of three or more one wrong clock does not affect the recorded times.
 
-import type { Logger } from "../../../lib/log/logger.ts";
+import type { StructuredLogger } from "../../../lib/log/logger.ts";
 import type { Clock } from "../../../lib/time/clock.ts";
 
 export interface ClusterClockOptions {
   readonly clock: Pick<Clock, "nowMs" | "wallMs">;
   /** For each peer that has reported its wall clock: that time minus this member's monotonic time. */
   readonly peerOffsetsMs: () => readonly number[];
-  readonly logger: Logger;
+  readonly logger: StructuredLogger;
 }
 
 const refreshMs = 100;

@@ -5,7 +5,7 @@
 // The reserve file protects that space from other processes, and is deleted when the space is needed.
 
 import type { Disk } from "../../../lib/files/disk.ts";
-import type { Logger } from "../../../lib/log/logger.ts";
+import type { StructuredLogger } from "../../../lib/log/logger.ts";
 import type { Clock } from "../../../lib/time/clock.ts";
 import type { Backend } from "../storage/backend.ts";
 import { ReserveFile } from "../wal/reserve-file.ts";
@@ -16,7 +16,7 @@ export interface DiskSpaceOptions {
   readonly dir: string;
   readonly backend: Pick<Backend, "sizeBytes" | "memoryBytes">;
   readonly clock: Clock;
-  readonly logger: Logger;
+  readonly logger: StructuredLogger;
   /** Whether a write to the store or the WAL is failing for lack of space. Covers quotas and a separate WAL volume. */
   readonly isWriteFailing: () => boolean;
   /**

@@ -2,7 +2,7 @@
 // them to the leader, and retry if the leader changes.
 
 import type { Clock } from "../../../lib/time/clock.ts";
-import { sleep } from "../../../lib/time/sleep.ts";
+import { sleepUnref } from "../../../lib/time/sleep.ts";
 import type { RoleState } from "../raft/types.ts";
 import { StateError, type StateErrorCode, stateErrorCodes } from "../state/errors.ts";
 import { ReplicaError, type ReplicaErrorCode } from "./errors.ts";
@@ -76,7 +76,7 @@ export class LeaderForwarder {
       if (response.kind !== "failed") return response;
       const isMoving = response.code === "not-leader" || response.code === "no-leader";
       if (!isMoving || clock.nowMs() + retryMs >= deadlineMs) throw fromFailure(response.code);
-      await sleep(clock, retryMs);
+      await sleepUnref(clock, retryMs);
     }
   }
 

@@ -5,10 +5,10 @@
 // lease voids it. Every release applies checkpoints, so this needs no feature version. In doubt a binding is void, because
 // a live client then binds again, and the TTL covers a dead one.
 
-import type { Logger } from "../../../lib/log/logger.ts";
+import type { StructuredLogger } from "../../../lib/log/logger.ts";
 import type { Counter, Metrics } from "../../../lib/metrics.ts";
 import type { Clock } from "../../../lib/time/clock.ts";
-import { sleep } from "../../../lib/time/sleep.ts";
+import { sleepUnref } from "../../../lib/time/sleep.ts";
 import type { RoleState } from "../raft/types.ts";
 import type { Principal } from "../state/auth/auth-command.ts";
 import type { LeaseCheckpoint } from "../state/command.ts";
@@ -19,7 +19,7 @@ import { maxCheckpointsPerCommand } from "./lessor.ts";
 
 export interface LeaseBindingsOptions {
   readonly clock: Clock;
-  readonly logger: Logger;
+  readonly logger: StructuredLogger;
   readonly metrics: Metrics;
   readonly roleState: () => RoleState;
   readonly checkpoint: (checkpoints: readonly LeaseCheckpoint[]) => Promise<ApplyOutcome>;
@@ -123,7 +123,7 @@ export class LeaseBindings {
     const { clock, roleState } = this.#options;
     const { term, leader } = roleState();
     const dueMs = clock.nowMs() + graceMs;
-    await sleep(clock, graceMs);
+    await sleepUnref(clock, graceMs);
     if (leader === undefined || clock.nowMs() - dueMs > stallMs) return false;
     // A read would not wait for a binding that is in the log but, with a slow disk or link, is not committed yet.
     await this.#checkpoint();

@@ -6,7 +6,7 @@
 // a pause are still unread in the sockets, and a lease must not expire because of that.
 
 import { Heap } from "../../../lib/collections/heap.ts";
-import type { Logger } from "../../../lib/log/logger.ts";
+import type { StructuredLogger } from "../../../lib/log/logger.ts";
 import type { Counter, Metrics } from "../../../lib/metrics.ts";
 import type { Clock, Timer } from "../../../lib/time/clock.ts";
 import type { RoleState } from "../raft/types.ts";
@@ -18,7 +18,7 @@ import { ReplicaError } from "./errors.ts";
 export interface LessorOptions {
   readonly leases: LeaseStore;
   readonly clock: Clock;
-  readonly logger: Logger;
+  readonly logger: StructuredLogger;
   readonly metrics: Metrics;
   readonly electionTimeoutMs: number;
   /** Fraction of its TTL by which a lease is extended to allow for clock drift. Default: 0.1. */

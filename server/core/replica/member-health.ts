@@ -2,7 +2,7 @@
 // and raises the cluster's NOSPACE alarm if the other members cannot continue alone. See "Full and stalled disks" in
 // DESIGN.md.
 
-import type { Logger } from "../../../lib/log/logger.ts";
+import type { StructuredLogger } from "../../../lib/log/logger.ts";
 import type { Gauge, Metrics } from "../../../lib/metrics.ts";
 import type { Clock, Timer } from "../../../lib/time/clock.ts";
 import { raceTimeout } from "../../../lib/time/sleep.ts";
@@ -22,7 +22,7 @@ export interface MemberHealthOptions {
   readonly machine: Pick<StateMachine, "alarms" | "appliedIndex">;
   readonly transport: Pick<Transport, "call" | "connectedMs">;
   readonly clock: Clock;
-  readonly logger: Logger;
+  readonly logger: StructuredLogger;
   readonly metrics: Metrics;
   readonly electionTimeoutMs: number;
   /** Whether committed entries wait because the store's flush is too far behind. */

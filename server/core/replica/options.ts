@@ -1,9 +1,9 @@
 // The replica's dependencies and settings, and the command types that it accepts.
 
 import type { Disk } from "../../../lib/files/disk.ts";
-import type { Logger } from "../../../lib/log/logger.ts";
+import type { StructuredLogger } from "../../../lib/log/logger.ts";
 import type { Metrics } from "../../../lib/metrics.ts";
-import type { Random } from "../../../lib/seeded-random.ts";
+import type { SeededRandom } from "../../../lib/seeded-random.ts";
 import type { Clock } from "../../../lib/time/clock.ts";
 import type { RaftOptions } from "../raft/config.ts";
 import type { ConfState, RoleState } from "../raft/types.ts";
@@ -78,8 +78,8 @@ export interface ReplicaOptions {
   readonly unfinished: ReceivedSnapshot | undefined;
   readonly transport: Transport;
   readonly clock: Clock;
-  readonly random: Random;
-  readonly logger: Logger;
+  readonly random: SeededRandom;
+  readonly logger: StructuredLogger;
   readonly metrics: Metrics;
   /** Fraction of its TTL by which a lease is extended to allow for clock drift. Default: 0.1. */
   readonly leaseSlack?: number | undefined;

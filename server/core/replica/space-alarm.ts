@@ -3,7 +3,7 @@
 // The alarm does not record its cause, and an operator can activate it too. An empty marker file for each cause, which
 // needs no free block, tells them apart across restarts.
 import type { Disk } from "../../../lib/files/disk.ts";
-import type { Logger } from "../../../lib/log/logger.ts";
+import type { StructuredLogger } from "../../../lib/log/logger.ts";
 import type { AlarmTable } from "../state/cluster/alarm-table.ts";
 import type { Alarm } from "../state/command.ts";
 
@@ -12,7 +12,7 @@ export interface SpaceAlarmOptions {
   readonly alarms: Pick<AlarmTable, "has">;
   readonly disk: Disk;
   readonly dir: string;
-  readonly logger: Logger;
+  readonly logger: StructuredLogger;
   readonly proposeAlarm: (alarm: Alarm, isRaised: boolean) => Promise<unknown>;
 }
 

@@ -1,7 +1,7 @@
 // Copies a store row by row on a worker thread, for defragmentation and migration. The library's own compacting
 // copy is not usable in this version; see decision 6 of DESIGN.md.
 import { once } from "node:events";
-import type { Logger } from "../../../lib/log/logger.ts";
+import type { StructuredLogger } from "../../../lib/log/logger.ts";
 import { startThread } from "../../../lib/process/system-thread.ts";
 import { StorageError } from "./backend.ts";
 import type { CopyMessage, CopyWorkerData } from "./lmdb-copy-worker.ts";
@@ -9,7 +9,7 @@ import { announceOpen, isFailedOpen, recordFailedOpen } from "./open-guard.ts";
 
 export interface CopyOptions extends Omit<CopyWorkerData, "aborted"> {
   /** Receives a progress line every few seconds. */
-  readonly logger: Logger;
+  readonly logger: StructuredLogger;
   readonly signal?: AbortSignal | undefined;
 }
 

@@ -15,7 +15,7 @@ import {
   type Transaction,
 } from "lmdb";
 import { byteStringFrom, writeByteString } from "../../../lib/bytes/byte-string.ts";
-import { type Logger, silentLogger } from "../../../lib/log/logger.ts";
+import { type StructuredLogger, silentLogger } from "../../../lib/log/logger.ts";
 import { CorruptRecordError, type DumpPages, type RowSpan, StorageError, type StorageErrorCode } from "./backend.ts";
 import { announceOpen, recordFailedOpen } from "./open-guard.ts";
 import { type TableName, tableNames } from "./tables.ts";
@@ -89,7 +89,7 @@ export function spanOf(given: Uint8Array): RowSpan {
  */
 export function openRoot(
   options: RootDatabaseOptionsWithPath & { path: string },
-  logger: Logger,
+  logger: StructuredLogger,
 ): LmdbEnvironment["root"] {
   announceOpen(options.path, logger);
   try {

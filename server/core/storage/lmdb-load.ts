@@ -4,7 +4,7 @@
 import { mkdir, rm } from "node:fs/promises";
 import { join } from "node:path";
 import { renameAsync } from "../../../lib/files/system-disk.ts";
-import type { Logger } from "../../../lib/log/logger.ts";
+import type { StructuredLogger } from "../../../lib/log/logger.ts";
 import { StorageError } from "./backend.ts";
 import { checkFreeSpace, reserveBytesFor } from "./free-space.ts";
 import { toStorageError } from "./lmdb-environment.ts";
@@ -17,7 +17,11 @@ const transactionBytes = 16 * 2 ** 20;
  * Creates `dir`, and resolves once it holds all rows, fsynced and closed. After a failure it is removed.
  * @throws StorageError `no-space`, `corrupt` or `rolled-back`; or the error of `chunks`.
  */
-export async function loadRows(dir: string, chunks: AsyncIterable<Uint8Array>, logger: Logger): Promise<void> {
+export async function loadRows(
+  dir: string,
+  chunks: AsyncIterable<Uint8Array>,
+  logger: StructuredLogger,
+): Promise<void> {
   const writer = new LmdbWriter(dir, logger);
   const source = chunks[Symbol.asyncIterator]();
   const spares: ArrayBuffer[] = [];

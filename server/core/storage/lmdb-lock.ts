@@ -6,7 +6,7 @@ import { existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from "node
 import { join } from "node:path";
 import type { RootDatabase } from "lmdb";
 import { fsyncFile, systemDisk } from "../../../lib/files/system-disk.ts";
-import type { Logger } from "../../../lib/log/logger.ts";
+import type { StructuredLogger } from "../../../lib/log/logger.ts";
 import { openRoot } from "./lmdb-environment.ts";
 
 /** The size of the reader table. It has about 60 slots, of which one is used. */
@@ -17,7 +17,7 @@ const pageNumberBytes = 8;
  * Creates the lock's files at `path`, which must not exist. Creation is atomic, because LMDB crashes the process on a
  * truncated file. The caller must prevent concurrent calls.
  */
-export async function createLmdbLock(path: string, logger: Logger): Promise<void> {
+export async function createLmdbLock(path: string, logger: StructuredLogger): Promise<void> {
   const temporary = `${path}-half`;
   rmSync(temporary, { recursive: true, force: true });
   mkdirSync(temporary, { mode: 0o700 });
@@ -32,7 +32,7 @@ export async function createLmdbLock(path: string, logger: Logger): Promise<void
  * Replaces a missing or damaged data file, which could crash LMDB at every start. It is never written, so its two meta pages
  * differ only in their page numbers. The lock itself is on the other file, so a holder keeps it.
  */
-async function repairDataFile(path: string, logger: Logger): Promise<void> {
+async function repairDataFile(path: string, logger: StructuredLogger): Promise<void> {
   const file = join(path, "data.mdb");
   const bytes = existsSync(file) ? readFileSync(file) : Buffer.alloc(0);
   const pageBytes = bytes.length / 2;
@@ -45,7 +45,7 @@ async function repairDataFile(path: string, logger: Logger): Promise<void> {
   rmSync(replacement, { recursive: true });
 }
 
-function openEmpty(path: string, logger: Logger): RootDatabase {
+function openEmpty(path: string, logger: StructuredLogger): RootDatabase {
   return openRoot(
     { path, encoding: "binary", maxReaders: 1, mapSize: 16 * tableBytes, overlappingSync: false },
     logger,
@@ -67,7 +67,7 @@ export class LmdbLock {
    * attempts, and a process must not acquire it twice. Nothing else in this process may open the files at `path`,
    * because closing them releases the lock.
    */
-  static async take(path: string, logger: Logger): Promise<LmdbLock | { readonly holder: string }> {
+  static async take(path: string, logger: StructuredLogger): Promise<LmdbLock | { readonly holder: string }> {
     if (existsSync(path)) await repairDataFile(path, logger);
     else await createLmdbLock(path, logger);
     const environment = openEmpty(path, logger);

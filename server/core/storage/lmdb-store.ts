@@ -5,7 +5,7 @@ import { mkdirSync } from "node:fs";
 import { rm } from "node:fs/promises";
 import { assert } from "../../../lib/assert.ts";
 import type { ByteString } from "../../../lib/bytes/byte-string.ts";
-import { type Logger, silentLogger } from "../../../lib/log/logger.ts";
+import { type StructuredLogger, silentLogger } from "../../../lib/log/logger.ts";
 import type { Histogram, Metrics } from "../../../lib/metrics.ts";
 import type { Clock } from "../../../lib/time/clock.ts";
 import { nextTurn } from "../../../lib/time/timers.ts";
@@ -53,7 +53,7 @@ export interface LmdbStoreOptions {
   readonly clock: Clock;
   readonly metrics: Metrics;
   /** Default: nothing is logged. */
-  readonly logger?: Logger | undefined;
+  readonly logger?: StructuredLogger | undefined;
   /**
    * Verifies the checksum of a row that a range contains or borders on. `reader` reads the same version of the tables.
    * Default: only pages are verified.
@@ -84,7 +84,7 @@ export class LmdbStore implements TableStore {
   #lastDumpId = 0;
   #lastStagingId = 0;
   #isClosed = false;
-  readonly #logger: Logger;
+  readonly #logger: StructuredLogger;
   /** Set when the open generation may no longer be the one that a restart finds. Every later write fails with it. */
   #failure: StorageError | undefined;
 

@@ -2,7 +2,7 @@
 // request.
 import type { Worker } from "node:worker_threads";
 import { assert } from "../../../lib/assert.ts";
-import type { Logger } from "../../../lib/log/logger.ts";
+import type { StructuredLogger } from "../../../lib/log/logger.ts";
 import { startThread } from "../../../lib/process/system-thread.ts";
 import { StorageError } from "./backend.ts";
 import type { WriterRequest, WriterResponse, WriterWorkerData } from "./lmdb-writer-worker.ts";
@@ -19,7 +19,7 @@ type Success = Exclude<WriterResponse, { kind: "failed" }>;
 
 export class LmdbWriter {
   readonly #dir: string;
-  readonly #logger: Logger;
+  readonly #logger: StructuredLogger;
   readonly #waiting: PromiseWithResolvers<Success>[] = [];
   #isBatchOpen = false;
   #worker: Worker | undefined;
@@ -27,7 +27,7 @@ export class LmdbWriter {
   #failure: StorageError | undefined;
   #isClosed = false;
 
-  constructor(dir: string, logger: Logger) {
+  constructor(dir: string, logger: StructuredLogger) {
     this.#dir = dir;
     this.#logger = logger;
   }

@@ -1,6 +1,6 @@
 // After it fails to open an environment, lmdb 2.9.4 uses freed memory. The process may crash at once, so every open is
 // logged beforehand. If it survives, it opens nothing else and must exit. This file does not load the library.
-import type { Logger } from "../../../lib/log/logger.ts";
+import type { StructuredLogger } from "../../../lib/log/logger.ts";
 import { StorageError } from "./backend.ts";
 
 /** The fields of the error, which survive its transfer from a worker thread. */
@@ -29,7 +29,7 @@ export function onFailedOpen(dir: string, listener: (error: StorageError) => voi
  * Call before each open. For a worker thread, call it before the thread starts, because its output is asynchronous.
  * @throws StorageError if an earlier open has failed.
  */
-export function announceOpen(dir: string, logger: Logger): void {
+export function announceOpen(dir: string, logger: StructuredLogger): void {
   if (failedDir !== undefined)
     throw new StorageError("io", `failed to open ${dir}: LMDB has failed to open ${failedDir}; restart the process`);
   // The path is part of the message, so that log sampling does not drop the line.
@@ -37,7 +37,10 @@ export function announceOpen(dir: string, logger: Logger): void {
 }
 
 /** Call after a failed open, and for a worker thread again on the main thread. Returns the error to throw. */
-export function recordFailedOpen({ code, message, cause, environmentDir }: FailedOpen, logger: Logger): StorageError {
+export function recordFailedOpen(
+  { code, message, cause, environmentDir }: FailedOpen,
+  logger: StructuredLogger,
+): StorageError {
   failedDir ??= environmentDir;
   logger.log("error", "failed to open an LMDB environment; the process must exit", { error: message });
   const error = Object.assign(new StorageError(code, message, { cause }), { environmentDir });

@@ -3,9 +3,9 @@
 import { join } from "node:path";
 import type { Disk, DiskFile } from "../../../lib/files/disk.ts";
 import { isNoSpaceError } from "../../../lib/files/disk.ts";
-import type { Logger } from "../../../lib/log/logger.ts";
+import type { StructuredLogger } from "../../../lib/log/logger.ts";
 import type { Clock } from "../../../lib/time/clock.ts";
-import { sleep } from "../../../lib/time/sleep.ts";
+import { sleepUnref } from "../../../lib/time/sleep.ts";
 import { dataFiles } from "../../lib/data-files.ts";
 import { createZeroedFile, segmentName } from "./segment.ts";
 import { WalError } from "./wal-error.ts";
@@ -14,7 +14,7 @@ export interface SegmentPoolOptions {
   readonly disk: Disk;
   readonly dir: string;
   readonly clock: Clock;
-  readonly logger: Logger;
+  readonly logger: StructuredLogger;
   readonly segmentBytes: number;
 }
 
@@ -96,7 +96,7 @@ export class SegmentPool {
         if (!this.#isShort || this.#closed.signal.aborted) throw error;
         if (!isWarned) logger.log("error", "failed to preallocate the next WAL segment: the disk is full", { path });
         isWarned = true;
-        await sleep(this.#options.clock, retryMs, this.#closed.signal);
+        await sleepUnref(this.#options.clock, retryMs, this.#closed.signal);
       }
     }
   }
@@ -138,7 +138,7 @@ export class SegmentPool {
           this.#blockedWrites++;
           this.#options.logger.log("error", "WAL write blocked: the disk is full; waiting for free space", { path });
         }
-        await sleep(this.#options.clock, retryMs, this.#closed.signal);
+        await sleepUnref(this.#options.clock, retryMs, this.#closed.signal);
       }
     }
   }

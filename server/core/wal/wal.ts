@@ -5,9 +5,9 @@
 import { dirname } from "node:path";
 import { assert } from "../../../lib/assert.ts";
 import type { Disk } from "../../../lib/files/disk.ts";
-import type { Logger } from "../../../lib/log/logger.ts";
+import type { StructuredLogger } from "../../../lib/log/logger.ts";
 import type { Counter, Histogram, Metrics } from "../../../lib/metrics.ts";
-import type { Random } from "../../../lib/seeded-random.ts";
+import type { SeededRandom } from "../../../lib/seeded-random.ts";
 import type { Clock } from "../../../lib/time/clock.ts";
 import type { LogGap, LogReader } from "../raft/log-reader.ts";
 import type { Save } from "../raft/ready.ts";
@@ -26,13 +26,13 @@ export interface WalOptions {
   /** Created if it does not exist. Unrelated files in it are ignored. */
   readonly dir: string;
   readonly clock: Clock;
-  readonly logger: Logger;
+  readonly logger: StructuredLogger;
   readonly metrics: Metrics;
   /**
    * Source of segment salts. Without it the WAL is deterministic, and client data could be crafted to look like a
    * frame.
    */
-  readonly random?: Random;
+  readonly random?: SeededRandom;
   /** The base position and hard state of a new WAL. */
   readonly bootstrap: { readonly base: EntryId; readonly hardState: HardState };
   /** Segment size. A segment is extended to fit a larger frame. Default: 16 MiB. */

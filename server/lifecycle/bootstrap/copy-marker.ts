@@ -2,7 +2,7 @@
 // would replace its original at that member's next restart. See "Copies" in core/replica/DESIGN.md.
 import { basename, dirname, join, resolve } from "node:path";
 import type { Disk } from "../../../lib/files/disk.ts";
-import type { Logger } from "../../../lib/log/logger.ts";
+import type { StructuredLogger } from "../../../lib/log/logger.ts";
 import { shellQuote } from "../../../lib/text/shell-quote.ts";
 import type { NewMemberRequest, NewMemberResponse } from "../../core/replica/membership/join-protocol.ts";
 import { dataFiles } from "../../lib/data-files.ts";
@@ -13,7 +13,7 @@ export interface CopyMarkerOptions {
   /** The member directory. */
   readonly dir: string;
   readonly rejoinFile: RejoinFile | undefined;
-  readonly logger: Logger;
+  readonly logger: StructuredLogger;
 }
 
 type Send = (url: string, request: NewMemberRequest) => Promise<NewMemberResponse>;
@@ -59,7 +59,7 @@ export function withCopyMarker(options: CopyMarkerOptions, send: Send): Send {
 }
 
 /** Returns whether at least one was written. */
-async function writeMarkers(markers: readonly File[], logger: Logger): Promise<boolean> {
+async function writeMarkers(markers: readonly File[], logger: StructuredLogger): Promise<boolean> {
   let isWritten = false;
   for (const { disk, path } of markers) {
     try {

@@ -1,6 +1,6 @@
 // Implements `--bootstrap-defrag-threshold-megabytes`: defragments the store before the member starts serving.
 
-import type { Logger } from "../../../lib/log/logger.ts";
+import type { StructuredLogger } from "../../../lib/log/logger.ts";
 import { ReplicaError } from "../../core/replica/errors.ts";
 
 const mebibyte = 1024 * 1024;
@@ -10,7 +10,7 @@ export interface StartDefragmentationOptions {
   /** Minimum free space in the store file that triggers defragmentation. 0 disables it. */
   readonly thresholdMegabytes: number;
   readonly defragment: () => Promise<void>;
-  readonly logger: Logger;
+  readonly logger: StructuredLogger;
 }
 
 /** Defragments if the threshold is met. A lack of disk space does not fail the start: the store reuses free pages. */

@@ -4,7 +4,7 @@
 
 import { join } from "node:path";
 import type { Disk } from "../../../lib/files/disk.ts";
-import type { Logger } from "../../../lib/log/logger.ts";
+import type { StructuredLogger } from "../../../lib/log/logger.ts";
 import type { Clock } from "../../../lib/time/clock.ts";
 import { nextTurn } from "../../../lib/time/timers.ts";
 import type { ConfChange } from "../../core/raft/conf-change.ts";
@@ -51,7 +51,7 @@ export interface ForceOptions {
   readonly isFromFile: boolean;
   readonly fetchMembers: RegistrationOptions["fetchMembers"];
   readonly clock: Clock;
-  readonly logger: Logger;
+  readonly logger: StructuredLogger;
 }
 
 /** No working cluster can be made from this data. */

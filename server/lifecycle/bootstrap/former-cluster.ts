@@ -3,9 +3,9 @@
 import { join } from "node:path";
 import { readCheckedJson, writeCheckedJson } from "../../../lib/files/checked-json.ts";
 import type { Disk } from "../../../lib/files/disk.ts";
-import type { Logger } from "../../../lib/log/logger.ts";
+import type { StructuredLogger } from "../../../lib/log/logger.ts";
 import type { Clock } from "../../../lib/time/clock.ts";
-import { sleep } from "../../../lib/time/sleep.ts";
+import { sleepUnref } from "../../../lib/time/sleep.ts";
 import type { MemberConfig } from "../../config.ts";
 import { areLoopback, isValidPeerUrl } from "../../core/replica/membership/peer-urls.ts";
 import { dataFiles } from "../../lib/data-files.ts";
@@ -32,7 +32,7 @@ export interface FormerClusterOptions {
   /** Reports the handshakes on the peer URLs, until the returned function is called. */
   readonly listen: (onHello: (hello: Hello) => void) => Promise<() => Promise<void>>;
   readonly clock: Clock;
-  readonly logger: Logger;
+  readonly logger: StructuredLogger;
   readonly signal: AbortSignal;
 }
 
@@ -84,7 +84,7 @@ export async function listenForFormerPeers(options: FormerClusterOptions): Promi
       if (hello.clusterId === clusterId && peerUrls.size < maxPeerUrls) peerUrls.add(url);
     }
   });
-  await sleep(clock, waitMs, signal);
+  await sleepUnref(clock, waitMs, signal);
   await close();
   signal.throwIfAborted();
   if (clusterId === undefined) return false;

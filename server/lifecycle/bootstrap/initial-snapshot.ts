@@ -3,7 +3,7 @@
 // on the order in which a deployment tool applies, prunes or repeats its steps.
 import { existsSync, rmSync } from "node:fs";
 import { join } from "node:path";
-import type { Logger } from "../../../lib/log/logger.ts";
+import type { StructuredLogger } from "../../../lib/log/logger.ts";
 import type { Clock } from "../../../lib/time/clock.ts";
 import {
   BackupLocationError,
@@ -59,7 +59,7 @@ export async function findEarlierBackups(config: MemberConfig, signal: AbortSign
 }
 
 /** Deletes the output of an interrupted restore, so that the members decide again. */
-export async function discardUnfinishedRestore(dataDir: string, clock: Clock, logger: Logger): Promise<void> {
+export async function discardUnfinishedRestore(dataDir: string, clock: Clock, logger: StructuredLogger): Promise<void> {
   const dir = join(dataDir, dataFiles.unfinishedRestore.name);
   if (!existsSync(dir)) return;
   // Fails if another process is still restoring.
@@ -76,7 +76,7 @@ export async function discardUnfinishedRestore(dataDir: string, clock: Clock, lo
 export async function restoreInitialSnapshot(
   url: string,
   config: MemberConfig,
-  { clock, logger, signal }: { readonly clock: Clock; readonly logger: Logger; readonly signal: AbortSignal },
+  { clock, logger, signal }: { readonly clock: Clock; readonly logger: StructuredLogger; readonly signal: AbortSignal },
 ): Promise<void> {
   // Imported lazily, because a restore needs LMDB.
   const { RestoreError, readRevision, restoreMember } = await import("./restore.ts");
@@ -114,7 +114,7 @@ export async function restoreInitialSnapshot(
 }
 
 /** The start that has just ended created the directory, and a restore needs its name. */
-async function removeUnusedMemberDir(dir: string, clock: Clock, logger: Logger): Promise<void> {
+async function removeUnusedMemberDir(dir: string, clock: Clock, logger: StructuredLogger): Promise<void> {
   const lock = await lockDir(dir, { clock, logger, onLost: () => undefined });
   const hasData = [dataFiles.identity, dataFiles.store].some(({ name }) => existsSync(join(dir, name)));
   await lock.release();

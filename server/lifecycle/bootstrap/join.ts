@@ -4,9 +4,9 @@ import { join } from "node:path";
 import { assert } from "../../../lib/assert.ts";
 import { readCheckedJson, writeCheckedJson } from "../../../lib/files/checked-json.ts";
 import type { Disk } from "../../../lib/files/disk.ts";
-import type { Logger } from "../../../lib/log/logger.ts";
+import type { StructuredLogger } from "../../../lib/log/logger.ts";
 import type { Clock } from "../../../lib/time/clock.ts";
-import { sleep } from "../../../lib/time/sleep.ts";
+import { sleepUnref } from "../../../lib/time/sleep.ts";
 import type { MemberConfig } from "../../config.ts";
 import type {
   JoinRequest,
@@ -54,7 +54,7 @@ export interface JoinOptions {
   readonly onWait: (reason: string) => Promise<void>;
   readonly randomId: () => bigint;
   readonly clock: Clock;
-  readonly logger: Logger;
+  readonly logger: StructuredLogger;
   readonly signal: AbortSignal;
 }
 
@@ -291,7 +291,7 @@ export class Joiner {
       this.#logged = { reason, atMs: clock.nowMs() };
       logger.log("warn", message, { reason, ...(advice !== undefined && { advice }) });
     }
-    await sleep(clock, delayMs, signal);
+    await sleepUnref(clock, delayMs, signal);
     signal.throwIfAborted();
   }
 

@@ -1,9 +1,9 @@
 // Publishes the member's name, client URLs and data directory ID to the cluster. The first member to publish also
 // assigns the cluster's history ID.
 
-import type { Logger } from "../../../lib/log/logger.ts";
+import type { StructuredLogger } from "../../../lib/log/logger.ts";
 import type { Clock } from "../../../lib/time/clock.ts";
-import { sleep } from "../../../lib/time/sleep.ts";
+import { sleepUnref } from "../../../lib/time/sleep.ts";
 import { ReplicaError } from "../../core/replica/errors.ts";
 import type { InternalCommand } from "../../core/replica/options.ts";
 import type { Replica } from "../../core/replica/replica.ts";
@@ -17,7 +17,7 @@ interface PublishOptions {
   /** Returns a unique 64-bit ID. */
   readonly randomId: () => bigint;
   readonly clock: Clock;
-  readonly logger: Logger;
+  readonly logger: StructuredLogger;
 }
 
 /**
@@ -68,7 +68,7 @@ export async function proposeWithRetries(
     } catch (error) {
       if (!(error instanceof ReplicaError) || error.code.startsWith("stopped")) throw error;
       logger.log("warn", "failed to commit a startup entry; retrying", { entry: command.kind, error: error.code });
-      await sleep(clock, retryMs);
+      await sleepUnref(clock, retryMs);
     }
   }
 }

@@ -2,7 +2,7 @@
 // Raft receives no messages. peers/peer-verifier.ts explains why.
 import { join } from "node:path";
 import type { Disk } from "../../../lib/files/disk.ts";
-import type { Logger } from "../../../lib/log/logger.ts";
+import type { StructuredLogger } from "../../../lib/log/logger.ts";
 import type { Clock, Timer } from "../../../lib/time/clock.ts";
 import type { ConfState } from "../../core/raft/types.ts";
 import type { Transport } from "../../core/replica/transport.ts";
@@ -49,7 +49,7 @@ export interface RegistrationOptions {
   /** Fetches the current member list from one of `peers`. Resolves to undefined if none responds. */
   readonly fetchMembers: (peers: readonly InitialPeer[]) => Promise<readonly InitialPeer[] | undefined>;
   readonly clock: Clock;
-  readonly logger: Logger;
+  readonly logger: StructuredLogger;
 }
 
 /**

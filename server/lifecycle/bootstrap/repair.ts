@@ -1,7 +1,7 @@
 // Replaces the data of a member that is corrupt or has lost data: records the verdict, waits for the leader's grant and
 // sets the data aside. The member then joins like one whose disk was wiped. Nothing here opens LMDB or the WAL.
 import { join } from "node:path";
-import { sleep } from "../../../lib/time/sleep.ts";
+import { sleepUnref } from "../../../lib/time/sleep.ts";
 import { LostEntriesError } from "../../core/raft/lost-entries.ts";
 import { CorruptStoreError, isCorruption } from "../../core/replica/maintenance/corruption-handler.ts";
 import { unreadableText } from "../../core/storage/backend.ts";
@@ -101,7 +101,7 @@ export async function repair(options: RepairOptions, damage: Damage): Promise<vo
 async function waitUntilReadable(options: RepairOptions, signal: AbortSignal): Promise<typeof isReadable> {
   const { clock, logger, checkStore } = options;
   for (let delayMs: number = recheck.minMs; ; delayMs = Math.min(2 * delayMs, recheck.maxMs)) {
-    await sleep(clock, delayMs, signal);
+    await sleepUnref(clock, delayMs, signal);
     signal.throwIfAborted();
     try {
       await checkStore?.();

@@ -9,10 +9,10 @@ import { connect } from "node:net";
 import { join } from "node:path";
 import { readCheckedJson, writeCheckedJson } from "../../../lib/files/checked-json.ts";
 import type { Disk } from "../../../lib/files/disk.ts";
-import type { Logger } from "../../../lib/log/logger.ts";
+import type { StructuredLogger } from "../../../lib/log/logger.ts";
 import { withLookupHints } from "../../../lib/net/own-address.ts";
 import type { Clock } from "../../../lib/time/clock.ts";
-import { sleep } from "../../../lib/time/sleep.ts";
+import { sleepUnref } from "../../../lib/time/sleep.ts";
 import { dataFiles } from "../../lib/data-files.ts";
 import { isListenUrl, parseListenUrl } from "../../transport/listen-url.ts";
 import { StartError } from "../datadir/identity.ts";
@@ -56,7 +56,7 @@ export interface RestoreFenceOptions {
   /** The member directory. */
   readonly dir: string;
   readonly clock: Clock;
-  readonly logger: Logger;
+  readonly logger: StructuredLogger;
   readonly onOpened: (close: () => void) => void;
 }
 
@@ -97,7 +97,7 @@ export async function waitForOldSessions(
     logger.log("warn", "waiting for the sessions of the old cluster to expire", {
       remaining: `${Math.ceil(leftMs / 1000)}s`,
     });
-    await sleep(clock, Math.min(Math.ceil(leftMs), reminderMs), signal);
+    await sleepUnref(clock, Math.min(Math.ceil(leftMs), reminderMs), signal);
     signal.throwIfAborted();
   }
 }

@@ -5,7 +5,7 @@ import { existsSync, mkdirSync, readdirSync, rmSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { fsyncParents, parentsToSync, systemDisk } from "../../../lib/files/system-disk.ts";
 import { openForReading } from "../../../lib/files/system-read-file.ts";
-import type { Logger } from "../../../lib/log/logger.ts";
+import type { StructuredLogger } from "../../../lib/log/logger.ts";
 import { noMetrics } from "../../../lib/metrics.ts";
 import { BboltReader, CorruptFileError, type ReadableFile } from "../../backup/bbolt/file-reader.ts";
 import { bumpOf, RevisionError } from "../../backup/restore-revision.ts";
@@ -28,7 +28,7 @@ import { defaultSessionTtlMs, type RestoreRecord, waitMsFor, writeRestoreRecord 
 
 export interface RestoreOptions extends Pick<ImportOptions, "clock" | "signal"> {
   /** Receives a line before each open of LMDB. Default: nothing is logged. */
-  readonly logger?: Logger | undefined;
+  readonly logger?: StructuredLogger | undefined;
   readonly path: string;
   readonly member: FirstMember & Pick<MemberConfig, "dataDir" | "walDir">;
   /** The amount to add to the revision, or `"auto"` to choose it from the clock. See {@link ImportOptions}. */

@@ -2,7 +2,7 @@
 // same in both schemas. "Migration from storage schema 1" in core/storage/DESIGN.md lists the steps.
 import { join } from "node:path";
 import { systemDisk as disk } from "../../../lib/files/system-disk.ts";
-import type { Logger } from "../../../lib/log/logger.ts";
+import type { StructuredLogger } from "../../../lib/log/logger.ts";
 import { createGeneration, findSchema1Store, storeExists } from "../../core/storage/generations.ts";
 import { copyStore } from "../../core/storage/lmdb-copy.ts";
 import { dataFiles } from "../../lib/data-files.ts";
@@ -17,7 +17,7 @@ import { isSettingAside } from "../datadir/set-aside.ts";
  *
  * @throws StartError, after which the next call starts again.
  */
-export async function migrateSchema(dir: string, logger: Logger, signal: AbortSignal): Promise<void> {
+export async function migrateSchema(dir: string, logger: StructuredLogger, signal: AbortSignal): Promise<void> {
   const storeDir = join(dir, dataFiles.store.name);
   try {
     const hasStoreDir = disk.list(dir).includes(dataFiles.store.name);
@@ -42,7 +42,12 @@ export async function migrateSchema(dir: string, logger: Logger, signal: AbortSi
   }
 }
 
-async function convertStore(dir: string, sourceDir: string, logger: Logger, signal: AbortSignal): Promise<void> {
+async function convertStore(
+  dir: string,
+  sourceDir: string,
+  logger: StructuredLogger,
+  signal: AbortSignal,
+): Promise<void> {
   logger.log("info", "converting the store from storage schema 1", { path: sourceDir });
   const path = await createGeneration(join(dir, dataFiles.store.name), async (targetDir) => {
     await copyStore({ sourceDir, targetDir, isReadOnly: true, logger, signal });

@@ -6,9 +6,9 @@ import { randomUUID } from "node:crypto";
 import { closeSync, constants, openSync, readFileSync, realpathSync, rmSync, statfsSync, writeSync } from "node:fs";
 import { hostname } from "node:os";
 import { join } from "node:path";
-import { type Logger, silentLogger } from "../../../lib/log/logger.ts";
+import { type StructuredLogger, silentLogger } from "../../../lib/log/logger.ts";
 import type { Clock, Timer } from "../../../lib/time/clock.ts";
-import { sleep } from "../../../lib/time/sleep.ts";
+import { sleepUnref } from "../../../lib/time/sleep.ts";
 import { keepProcessAlive } from "../../../lib/time/system-clock.ts";
 import { LmdbLock } from "../../core/storage/lmdb-lock.ts";
 import { dataFiles } from "../../lib/data-files.ts";
@@ -33,7 +33,7 @@ export interface LockPlatform {
   readonly machine: string;
   /** Whether other machines may have access to the directory. */
   isShared(dir: string): boolean;
-  take(path: string, logger: Logger): Promise<{ release(): Promise<void> } | { readonly holder: string }>;
+  take(path: string, logger: StructuredLogger): Promise<{ release(): Promise<void> } | { readonly holder: string }>;
 }
 
 export interface DirLockOptions {
@@ -41,7 +41,7 @@ export interface DirLockOptions {
   /** Called if another process took over the lock because this one was paused beyond the heartbeat timeout. */
   readonly onLost: (error: DataDirLockedError) => void;
   /** Default: nothing is logged. */
-  readonly logger?: Logger | undefined;
+  readonly logger?: StructuredLogger | undefined;
   readonly platform?: LockPlatform;
 }
 
@@ -122,7 +122,7 @@ async function takeGuard(path: string, clock: Clock): Promise<() => void> {
       if ((error as NodeJS.ErrnoException).code !== "EEXIST") throw error;
     }
     if (clock.nowMs() >= endMs) rmSync(path, { force: true });
-    else await sleep(clock, pollMs);
+    else await sleepUnref(clock, pollMs);
   }
 }
 
@@ -151,7 +151,7 @@ class HeartbeatFile {
   async #waitForSilence(found: Heartbeat, dir: string): Promise<void> {
     const endMs = this.#clock.nowMs() + heartbeatTimeoutMs;
     while (this.#clock.nowMs() < endMs) {
-      await sleep(this.#clock, heartbeatMs / 4);
+      await sleepUnref(this.#clock, heartbeatMs / 4);
       const heartbeat = this.#read();
       if (heartbeat === undefined) return;
       if (heartbeat.count !== found.count || heartbeat.life !== found.life) throw lockedBy(dir, heartbeat);

@@ -1,6 +1,6 @@
 // The audit log of one member: completes events, limits the rate of those that anyone can cause, and writes them.
 
-import type { LogFields, Logger } from "../../../lib/log/logger.ts";
+import type { LogFields, StructuredLogger } from "../../../lib/log/logger.ts";
 import type { Counter, Metrics } from "../../../lib/metrics.ts";
 import type { Clock, Timer } from "../../../lib/time/clock.ts";
 
@@ -125,7 +125,7 @@ export class AuditLog {
  * the log level. The fields `user`, `address`, `outcome` and `error` keep their meaning, and the others become its
  * details. By default, a warning or error is a failure.
  */
-export function withAuditFields(logger: Logger, record: (event: AuditEvent) => void): Logger {
+export function withAuditFields(logger: StructuredLogger, record: (event: AuditEvent) => void): StructuredLogger {
   return {
     log(level, message, fields) {
       logger.log(level, message, fields);

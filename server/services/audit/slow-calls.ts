@@ -1,6 +1,6 @@
 // Logs slow unary calls in the format of etcd's "request stats" warning.
 
-import type { Logger } from "../../../lib/log/logger.ts";
+import type { StructuredLogger } from "../../../lib/log/logger.ts";
 import { loggedText } from "../../core/replica/describe-command.ts";
 import type { CallObserver } from "../../transport/grpc/call-observer.ts";
 import { statusNames } from "../../transport/grpc/grpc-status.ts";
@@ -9,7 +9,7 @@ import { waitWireDefinition } from "../grpc/definitions.ts";
 import { requestFieldsOf } from "./request-fields.ts";
 
 /** Wraps `observer` to also log unary calls that take at least `limitMs`, not counting the wait of a waiting read. */
-export function reportSlowCalls(observer: CallObserver, limitMs: number, logger: Logger): CallObserver {
+export function reportSlowCalls(observer: CallObserver, limitMs: number, logger: StructuredLogger): CallObserver {
   const limitSeconds = limitMs / 1000;
   return {
     ...observer,

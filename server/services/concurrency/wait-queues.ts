@@ -14,7 +14,7 @@ import { ServerError, Status } from "nice-grpc-common";
 import { type ByteString, byteStringFrom, bytesOf, endOfPrefix } from "../../../lib/bytes/byte-string.ts";
 import { backoffMs, noJitter } from "../../../lib/time/backoff.ts";
 import type { Clock } from "../../../lib/time/clock.ts";
-import { sleep } from "../../../lib/time/sleep.ts";
+import { sleepUnref } from "../../../lib/time/sleep.ts";
 import {
   RangeRequest_SortOrder,
   RangeRequest_SortTarget,
@@ -211,7 +211,7 @@ export class WaitQueues {
         const isRetryable = error instanceof ServerError && error.code === Status.UNAVAILABLE;
         if (!isRetryable || attempt === maxReadAttempts) throw error;
       }
-      await sleep(this.#options.clock, backoffMs(backoff, attempt, noJitter), caller.signal);
+      await sleepUnref(this.#options.clock, backoffMs(backoff, attempt, noJitter), caller.signal);
       caller.signal.throwIfAborted();
     }
   }

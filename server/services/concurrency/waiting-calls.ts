@@ -3,11 +3,11 @@
 
 import { ServerError, Status } from "nice-grpc-common";
 import { WireReader } from "../../../lib/bytes/wire-reader.ts";
-import type { Logger } from "../../../lib/log/logger.ts";
+import type { StructuredLogger } from "../../../lib/log/logger.ts";
 import { MemoryBudget } from "../../../lib/memory-budget.ts";
 import { backoffMs } from "../../../lib/time/backoff.ts";
 import type { Clock } from "../../../lib/time/clock.ts";
-import { raceTimeout, sleep } from "../../../lib/time/sleep.ts";
+import { raceTimeout, sleepUnref } from "../../../lib/time/sleep.ts";
 import { TxnRequest } from "../../../proto/gen/etcdserverpb/rpc.ts";
 import { ReplicaError } from "../../core/replica/errors.ts";
 import type { Replica } from "../../core/replica/replica.ts";
@@ -131,7 +131,7 @@ export function callerOf(context: CallContext, kind: RequestKind): LocalCaller {
 interface WaiterCleanupOptions {
   readonly replica: Pick<Replica, "propose" | "proposeInternal">;
   readonly clock: Clock;
-  readonly logger: Logger;
+  readonly logger: StructuredLogger;
 }
 
 const backoff = { initialMs: 50, maxMs: 2000 } as const;
@@ -194,7 +194,7 @@ export class WaiterCleanup {
         // The member has stopped. The key is deleted when its lease expires.
         if (error.code === "stopped") return;
       }
-      await sleep(clock, backoffMs(backoff, attempt), signal);
+      await sleepUnref(clock, backoffMs(backoff, attempt), signal);
     }
   }
 }

@@ -1,7 +1,7 @@
 // CPU and heap profiles of this process, collected by V8 and encoded for pprof.
 import { type HeapProfiler, type Profiler, Session } from "node:inspector/promises";
 import type { Clock } from "../../../lib/time/clock.ts";
-import { sleep } from "../../../lib/time/sleep.ts";
+import { sleepUnref } from "../../../lib/time/sleep.ts";
 import { encodeProfile, type Frame, type Sample } from "./pprof-format.ts";
 
 /** CPU sampling interval: 100 Hz, as in Go. */
@@ -30,7 +30,7 @@ export class Profiles {
       await session.post("Profiler.enable");
       await session.post("Profiler.setSamplingInterval", { interval: sampleMicroseconds });
       await session.post("Profiler.start");
-      await sleep(this.#clock, seconds * 1000, signal);
+      await sleepUnref(this.#clock, seconds * 1000, signal);
       const { profile } = await session.post("Profiler.stop");
       await session.post("Profiler.disable");
       return cpuProfile(profile);

@@ -5,7 +5,7 @@ import { isUtf8 } from "node:buffer";
 import { ServerError, Status } from "nice-grpc-common";
 import { asBuffer, byteStringFrom, bytesOf, endOfPrefix } from "../../../lib/bytes/byte-string.ts";
 import type { Clock } from "../../../lib/time/clock.ts";
-import { sleep } from "../../../lib/time/sleep.ts";
+import { sleepUnref } from "../../../lib/time/sleep.ts";
 import { WatchRequest, WatchResponse } from "../../../proto/gen/etcdserverpb/rpc.ts";
 import { type Event, Event_EventType, type KeyValue } from "../../../proto/gen/mvccpb/kv.ts";
 import { discardBody, type HttpHandler, type HttpRequest, textResponse } from "../../transport/http/http-handler.ts";
@@ -177,7 +177,7 @@ async function* watchRequests(
   const create = { key, rangeEnd, startRevision: fromRevision };
   yield encode({ requestUnion: { $case: "createRequest", value: create } });
   while (!signal.aborted) {
-    await sleep(clock, keepAliveMs, signal);
+    await sleepUnref(clock, keepAliveMs, signal);
     if (!signal.aborted) yield encode({ requestUnion: { $case: "progressRequest", value: {} } });
   }
 }

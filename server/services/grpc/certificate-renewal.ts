@@ -1,6 +1,6 @@
 // The requests with which a client renews its certificate or has it marked: CertificateRenew, CertificateStored and CertificateMark.
 import { ServerError, Status } from "nice-grpc-common";
-import type { Logger } from "../../../lib/log/logger.ts";
+import type { StructuredLogger } from "../../../lib/log/logger.ts";
 import type { Clock } from "../../../lib/time/clock.ts";
 import type {
   CertificateMarkRequest,
@@ -29,7 +29,7 @@ import { credentialOf, keyIdOf, revokedFromMs } from "../../pki/revocation.ts";
 export interface CertificateOptions {
   readonly replica: Replica;
   readonly clock: Clock;
-  readonly logger: Logger;
+  readonly logger: StructuredLogger;
   /** Undefined without managed certificates. */
   readonly pki?: { readonly dir: PkiDir; readonly tokenAuthority: () => TokenAuthority } | undefined;
 }

@@ -2,7 +2,7 @@
 // client decides by code whether to retry.
 
 import { ServerError, Status } from "nice-grpc-common";
-import type { Logger } from "../../../lib/log/logger.ts";
+import type { StructuredLogger } from "../../../lib/log/logger.ts";
 import { ReplicaError, type ReplicaErrorCode } from "../../core/replica/errors.ts";
 import {
   CorruptRecordError,
@@ -201,7 +201,7 @@ export function denialTextOf(error: unknown): string | undefined {
 /**
  * Converts an error to the ServerError sent to the client. Unexpected errors are logged, and their details are hidden.
  */
-export function toServerError(error: unknown, logger: Logger): ServerError {
+export function toServerError(error: unknown, logger: StructuredLogger): ServerError {
   if (error instanceof ServerError) return error;
   const status = wireStatusOf(error);
   if (error instanceof CorruptRecordError)

@@ -1,8 +1,8 @@
 // The Lease service.
 
-import type { Random } from "../../../lib/seeded-random.ts";
+import type { SeededRandom } from "../../../lib/seeded-random.ts";
 import type { Clock } from "../../../lib/time/clock.ts";
-import { sleep } from "../../../lib/time/sleep.ts";
+import { sleepUnref } from "../../../lib/time/sleep.ts";
 import { nextTurn } from "../../../lib/time/timers.ts";
 import type { Replica } from "../../core/replica/replica.ts";
 import { StateError } from "../../core/state/errors.ts";
@@ -22,7 +22,7 @@ import type { ServiceOptions } from "./service-options.ts";
 
 export interface LeaseServiceOptions extends ServiceOptions {
   readonly clock: Clock;
-  readonly random: Random;
+  readonly random: SeededRandom;
   readonly reads: RangeReads;
   /** Shorter TTLs are raised to this minimum. */
   readonly minTtlSeconds: number;
@@ -59,7 +59,7 @@ class RenewalBatches {
     const delayMs = Math.max(0, this.#lastMs + batchIntervalMs - nowMs);
     this.#lastMs = nowMs + delayMs;
     if (delayMs === 0) return undefined;
-    return (this.#next = sleep(this.#clock, delayMs).then(() => (this.#next = undefined)));
+    return (this.#next = sleepUnref(this.#clock, delayMs).then(() => (this.#next = undefined)));
   }
 }
 
@@ -251,7 +251,7 @@ async function checkAll(ids: readonly bigint[], caller: Caller, { clock }: Lease
 }
 
 /** Returns a random positive 63-bit ID, as etcd does. */
-function randomLeaseId(random: Random): bigint {
+function randomLeaseId(random: SeededRandom): bigint {
   const high = BigInt(random.below(0x8000_0000));
   const low = BigInt(random.below(0x1_0000_0000));
   return (high << 32n) | low || 1n;

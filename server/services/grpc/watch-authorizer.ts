@@ -4,7 +4,7 @@
 // revocation before it can send such an event, whether that comes from the apply loop, from history or from a snapshot.
 
 import { assert } from "../../../lib/assert.ts";
-import type { Logger } from "../../../lib/log/logger.ts";
+import type { StructuredLogger } from "../../../lib/log/logger.ts";
 import { describeRange, loggedText } from "../../core/replica/describe-command.ts";
 import type { WatchCreate, WatchHub } from "../../core/watch/watch-hub.ts";
 import type { Watcher, WatcherOptions, WatchMessage, WatchStream } from "../../core/watch/watch-stream.ts";
@@ -22,7 +22,7 @@ const everyWatch = -1n;
 export class WatchAuthorizer {
   readonly #hub: WatchHub;
   readonly #access: Access;
-  readonly #logger: Logger;
+  readonly #logger: StructuredLogger;
   readonly #stream: WatchStream;
   readonly #context: CallContext;
   /** The caller's identity when the last watcher was created. */
@@ -32,7 +32,7 @@ export class WatchAuthorizer {
   readonly #revoked = new Set<bigint>();
 
   constructor(
-    { hub, interceptor, logger }: { hub: WatchHub; interceptor: Interceptor; logger: Logger },
+    { hub, interceptor, logger }: { hub: WatchHub; interceptor: Interceptor; logger: StructuredLogger },
     stream: WatchStream,
     context: CallContext,
   ) {

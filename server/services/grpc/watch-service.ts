@@ -2,9 +2,9 @@
 
 import { byteStringFrom } from "../../../lib/bytes/byte-string.ts";
 import { clampToSafeInteger } from "../../../lib/bytes/wire-reader.ts";
-import type { Logger } from "../../../lib/log/logger.ts";
+import type { StructuredLogger } from "../../../lib/log/logger.ts";
 import type { Metrics } from "../../../lib/metrics.ts";
-import type { Random } from "../../../lib/seeded-random.ts";
+import type { SeededRandom } from "../../../lib/seeded-random.ts";
 import type { Clock, Timer } from "../../../lib/time/clock.ts";
 import { nextTurn, repeat } from "../../../lib/time/timers.ts";
 import {
@@ -33,10 +33,10 @@ export interface WatchServiceOptions {
   readonly readBarrier: () => Promise<void> | undefined;
   readonly header: Header;
   readonly interceptor: Interceptor;
-  readonly logger: Logger;
+  readonly logger: StructuredLogger;
   readonly clock: Clock;
   readonly metrics: Metrics;
-  readonly random: Random;
+  readonly random: SeededRandom;
   /** Interval between progress notifications. Each stream adds up to 10% jitter. */
   readonly progressIntervalMs: number;
   /** Responses above this size are fragmented if the watcher allows it. */

@@ -2,7 +2,7 @@
 // of new prefix quotas.
 
 import type { ByteString } from "../../../lib/bytes/byte-string.ts";
-import type { Logger } from "../../../lib/log/logger.ts";
+import type { StructuredLogger } from "../../../lib/log/logger.ts";
 import type { Gauge, Metrics } from "../../../lib/metrics.ts";
 import type { Clock, Timer } from "../../../lib/time/clock.ts";
 import { repeat } from "../../../lib/time/timers.ts";
@@ -22,7 +22,7 @@ import { createTicket, keyPutBy, rewrittenBytes } from "./request-kinds.ts";
 export interface QuotaMonitorOptions {
   readonly replica: Pick<Replica, "machine" | "roleState" | "proposeInternal">;
   readonly clock: Clock;
-  readonly logger: Logger;
+  readonly logger: StructuredLogger;
   readonly metrics: Metrics & { beforeScrape?(refresh: () => void): void };
 }
 

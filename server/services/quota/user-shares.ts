@@ -10,7 +10,7 @@
 //   several users make calls, such as a proxy's, so that its owner is not rejected and blamed for what the others hold.
 
 import { EvictionQueue } from "../../../lib/collections/eviction-queue.ts";
-import type { Logger } from "../../../lib/log/logger.ts";
+import type { StructuredLogger } from "../../../lib/log/logger.ts";
 import type { Metrics } from "../../../lib/metrics.ts";
 import type { Share, WaitableShare } from "../../../lib/share.ts";
 import type { Clock, Timer } from "../../../lib/time/clock.ts";
@@ -32,7 +32,7 @@ export interface UserSharesOptions {
   /** Returns what can be borrowed beyond a limit, so that `keptFraction` of each resource stays free. */
   readonly lendable: (keptFraction: number) => LendableAmounts;
   readonly clock: Clock;
-  readonly logger: Logger;
+  readonly logger: StructuredLogger;
   readonly metrics: Metrics;
 }
 

@@ -2,7 +2,7 @@
 
 import { ServerError, Status } from "nice-grpc-common";
 import type { MemoryBudget } from "../../../lib/memory-budget.ts";
-import type { Random } from "../../../lib/seeded-random.ts";
+import type { SeededRandom } from "../../../lib/seeded-random.ts";
 import type { Clock } from "../../../lib/time/clock.ts";
 import { nextTurn } from "../../../lib/time/timers.ts";
 import {
@@ -44,7 +44,7 @@ export interface V2Options {
   /** Returns this member's applied Raft index. */
   readonly appliedIndex: () => number;
   readonly clock: Clock;
-  readonly random: Random;
+  readonly random: SeededRandom;
 }
 
 /** Maximum number of concurrent long polls. */

@@ -1,7 +1,7 @@
 // Implements v2 writes. Each write reads the current state, then commits one txn that succeeds only if that state is
 // unchanged, and retries otherwise. A write is therefore atomic and has a single index.
 
-import type { Random } from "../../../lib/seeded-random.ts";
+import type { SeededRandom } from "../../../lib/seeded-random.ts";
 import type { Compare, RequestOp } from "../../../proto/gen/etcdserverpb/rpc.ts";
 import type { LocalCaller } from "../local-calls.ts";
 import { type LocalStore, operation } from "../local-store.ts";
@@ -21,7 +21,7 @@ export interface ChangeContext {
   readonly store: LocalStore;
   readonly caller: LocalCaller;
   readonly times: NodeTimes;
-  readonly random: Random;
+  readonly random: SeededRandom;
 }
 
 /** A write that is ready to commit. */

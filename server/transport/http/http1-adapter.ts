@@ -6,7 +6,7 @@ import type { Duplex } from "node:stream";
 import { assert } from "../../../lib/assert.ts";
 import { PipeliningLimit } from "../../../lib/net/system-pipelining.ts";
 import type { Clock, Timer } from "../../../lib/time/clock.ts";
-import { sleep } from "../../../lib/time/sleep.ts";
+import { sleepUnref } from "../../../lib/time/sleep.ts";
 import { nextTurn } from "../../../lib/time/timers.ts";
 import type { ConnectionInfo } from "../call-context.ts";
 import { CallAborted } from "../grpc/grpc-status.ts";
@@ -182,7 +182,7 @@ export class Http1Adapter {
       connection.isLingering = true;
       response.flushHeaders();
       if (content !== undefined) response.write(content);
-      await sleep(this.#options.clock, lingerMs, controller.signal);
+      await sleepUnref(this.#options.clock, lingerMs, controller.signal);
       response.end();
       return;
     }

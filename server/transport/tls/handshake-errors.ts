@@ -2,7 +2,7 @@
 
 import type { Socket } from "node:net";
 import { TLSSocket } from "node:tls";
-import type { Logger, LogLevel } from "../../../lib/log/logger.ts";
+import type { LogLevel, StructuredLogger } from "../../../lib/log/logger.ts";
 import { peerOf } from "../listen-url.ts";
 import type { Rejection } from "./rejection.ts";
 
@@ -56,7 +56,13 @@ export function isProbe(socket: Socket): boolean {
 }
 
 /** Logs a rejected connection as etcd does, and ignores errors that occur while its socket is closing. */
-export function logRejection(logger: Logger, level: LogLevel, endpoint: string, socket: Socket, why: Rejection): void {
+export function logRejection(
+  logger: StructuredLogger,
+  level: LogLevel,
+  endpoint: string,
+  socket: Socket,
+  why: Rejection,
+): void {
   const { servername } = socket as Socket & { readonly servername?: string | false | null };
   const origin = { "remote-addr": peerOf(socket), "server-name": servername || "" };
   logger.log(level, `rejected connection on ${endpoint} endpoint`, { ...origin, ...why });

@@ -3,7 +3,7 @@
 import type { X509Certificate } from "node:crypto";
 import type { Socket } from "node:net";
 import { createServer, type SecureContext, type SecureContextOptions, type Server, type TLSSocket } from "node:tls";
-import type { Logger } from "../../../lib/log/logger.ts";
+import type { StructuredLogger } from "../../../lib/log/logger.ts";
 import { type ClientVerification, verifyClient } from "./client-verifier.ts";
 import { closedInHandshake, handshakeRejection, handshakeTimedOut } from "./handshake-errors.ts";
 import { certificateRejection, type Rejection } from "./rejection.ts";
@@ -12,7 +12,7 @@ import type { TlsContext } from "./tls-context.ts";
 /** The callbacks own the socket: they close it if the client is rejected. */
 export interface TlsAcceptorOptions {
   readonly tls: TlsContext;
-  readonly logger: Logger;
+  readonly logger: StructuredLogger;
   /** ALPN protocols, in order of preference. Default: no ALPN. */
   readonly protocols?: string[];
   /** Limits the wait for the client's first bytes, and then the handshake. */
@@ -78,7 +78,7 @@ function awaitFirstBytes(socket: Socket, options: TlsAcceptorOptions, start: () 
 function applyPartialTrustChain(
   server: Server,
   { allowPartialTrustChain }: SecureContextOptions,
-  logger: Logger,
+  logger: StructuredLogger,
 ): void {
   if (allowPartialTrustChain !== true) return;
   const context = (server as { _sharedCreds?: SecureContext })._sharedCreds?.context;

@@ -6,7 +6,7 @@ import { constants, type X509Certificate } from "node:crypto";
 import { readFile, stat } from "node:fs/promises";
 import type { SecureVersion } from "node:tls";
 import { createSecureContext, type SecureContextOptions } from "node:tls";
-import type { Logger } from "../../../lib/log/logger.ts";
+import type { StructuredLogger } from "../../../lib/log/logger.ts";
 import type { Clock, Timer } from "../../../lib/time/clock.ts";
 import { authoritiesOf } from "./certificate.ts";
 import type { ClientRules } from "./client-verifier.ts";
@@ -65,7 +65,7 @@ interface Files {
 export class TlsContext {
   readonly #options: TlsOptions;
   readonly #clock: Clock;
-  readonly #logger: Logger;
+  readonly #logger: StructuredLogger;
   readonly #onChange = new Set<(options: SecureContextOptions) => void>();
   #loaded: Loaded;
   #timer: Timer | undefined;
@@ -73,12 +73,12 @@ export class TlsContext {
   #isClosed = false;
 
   /** Loads the files and starts polling them. Rejects if the options or the files are invalid. */
-  static async open(options: TlsOptions, clock: Clock, logger: Logger): Promise<TlsContext> {
+  static async open(options: TlsOptions, clock: Clock, logger: StructuredLogger): Promise<TlsContext> {
     checkOptions(options);
     return new TlsContext(options, await load(options), clock, logger);
   }
 
-  private constructor(options: TlsOptions, loaded: Loaded, clock: Clock, logger: Logger) {
+  private constructor(options: TlsOptions, loaded: Loaded, clock: Clock, logger: StructuredLogger) {
     this.#options = options;
     this.#clock = clock;
     this.#logger = logger.child("transport/tls-context");

@@ -56,7 +56,7 @@ export class Service implements AsyncDisposable {
 
   /** Starts an instance in a process of its own, with the default session. */
   async launch(): Promise<TestProcess> {
-    return this.#launch(`import { connect, Registry } from "${new URL("../../../recipes/everything.js", import.meta.url)}";
+    return this.#launch(`import { connect, Registry } from "${new URL("../../../recipes/everything.ts", import.meta.url)}";
       const server = createServer((_, response) => response.end());
       await once(server.listen(0, "127.0.0.1"), "listening");
       const registry = new Registry(await connect("${this.#endpoint}"));

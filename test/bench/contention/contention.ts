@@ -3,7 +3,6 @@ import { once } from "node:events";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
-import { fileURLToPath } from "node:url";
 import { firstMissing } from "../../compat/interop/prepare.ts";
 import { installPackages } from "../../support/npm-packages.ts";
 import { repositoryRoot } from "../../support/paths.ts";
@@ -87,7 +86,7 @@ class Clients implements AsyncDisposable {
   /** Starts one process at a time, because their startup is measured. */
   async start(count: number): Promise<void> {
     const { library, endpoints } = this.contender;
-    const program = fileURLToPath(new URL("./client.js", import.meta.url));
+    const program = join(import.meta.dirname, "client.ts");
     while (this.#processes.length < count) {
       const client = launchNode([program, JSON.stringify(library), endpoints.leader], { ipc: true });
       this.#processes.push(client);

@@ -66,7 +66,7 @@ export async function runCrash(args: readonly string[], record?: Recorder): Prom
 }
 
 async function measure(client: Client, endpoints: readonly string[], name: string): Promise<Sample> {
-  const program = `import { connect, Mutex, Registry } from "${new URL("../../../recipes/everything.js", import.meta.url)}";
+  const program = `import { connect, Mutex, Registry } from "${new URL("../../../recipes/everything.ts", import.meta.url)}";
     const client = await connect({ endpoints: ${JSON.stringify(endpoints)} });
     const session = { revokeOnDisconnect: true };
     await new Registry(client, { session }).register({ service: "${name}", address: "killed:80" });

@@ -60,7 +60,7 @@ async function measure(systems: Systems, server: SystemName, group: Group): Prom
   if (rowNames.length === 0) return;
   const startMs = performance.now();
   const request = { rowNames, warmsUp: group.isSdk };
-  const [usual, large] = await systems.run<Request, Response>(server, new URL("./client.js", import.meta.url), request);
+  const [usual, large] = await systems.run<Request, Response>(server, new URL("./client.ts", import.meta.url), request);
   for (const [index, row] of rowNames.entries())
     addFigures(systems.results, { mode: "plain", row, server }, { usual: usual[index]!, large: large[index]! });
   process.stderr.write(`${group.name}, ${server}: ${((performance.now() - startMs) / 1000).toFixed(1)} s\n`);

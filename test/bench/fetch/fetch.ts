@@ -45,7 +45,7 @@ export async function runFetch(args: readonly string[]): Promise<number> {
     return 0;
   }
   await using server = await quorateTarget().start();
-  await using backend = launchNode([pathOf("./backend.js")]);
+  await using backend = launchNode([pathOf("./backend.ts")]);
   await backend.waitForOutput("]\n");
   const ports = JSON.parse(backend.stdout) as readonly number[];
   await using client = await connect({ endpoints: server.endpoint, connectTimeout: "60s" });
@@ -71,7 +71,7 @@ export async function runFetch(args: readonly string[]): Promise<number> {
 /** Returns the cells of a row: both CPU times, and the median and the extremes of their ratio. */
 async function compare(job: Omit<Job, "isByName">, { runs, seconds }: Options): Promise<string[]> {
   const start = (isByName: boolean) =>
-    launchNode([pathOf("./client.js"), JSON.stringify({ ...job, isByName })], { ipc: true });
+    launchNode([pathOf("./client.ts"), JSON.stringify({ ...job, isByName })], { ipc: true });
   await using plain = start(false);
   await using named = start(true);
   await Promise.all([plain, named].map((client) => client.waitForOutput("ready")));

@@ -14,7 +14,7 @@ const stores: Store[] = [];
 
 async function open(): Promise<Store> {
   // The import is part of the row `startup`.
-  const library: { open: OpenStore } = await import(`./stores/${access.kind}.js`);
+  const library: { open: OpenStore } = await import(`./stores/${access.kind}.ts`);
   const store = await library.open(access);
   stores.push(store);
   return store;

@@ -56,7 +56,7 @@ export async function warmUp(systems: Systems, system: SystemName, totalMs: numb
 async function measure(systems: Systems, system: SystemName, names: string[], durationMs: number): Promise<number[]> {
   const rowNames = rows.filter((row) => names.includes(row.name) && isSupported(row, system)).map(({ name }) => name);
   if (rowNames.length === 0) return [];
-  return systems.run<Request, number[]>(system, new URL("./client.js", import.meta.url), { rowNames, durationMs });
+  return systems.run<Request, number[]>(system, new URL("./client.ts", import.meta.url), { rowNames, durationMs });
 }
 
 function formatResults(results: Results, shown: readonly Row[]): string {

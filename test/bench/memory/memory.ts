@@ -96,7 +96,7 @@ async function measure(setup: Setup, sdkCheckout: string, record?: Recorder): Pr
 
 /** Enables auth first if the cluster has TLS. */
 async function connectAsUser({ members, caFile }: Cluster, sdkCheckout: string): Promise<Sdk.Client> {
-  const { connect } = (await import(pathToFileURL(join(sdkCheckout, "dist/sdk/index.js")).href)) as typeof Sdk;
+  const { connect } = (await import(pathToFileURL(join(sdkCheckout, "sdk/index.ts")).href)) as typeof Sdk;
   const endpoints = members.map(({ endpoint }) => endpoint);
   if (caFile === undefined) return await connect({ endpoints, requestTimeout });
   const tls = { ca: readFileSync(caFile) };

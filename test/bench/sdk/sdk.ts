@@ -2,7 +2,6 @@
 import { mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
-import { fileURLToPath } from "node:url";
 import { connect } from "../../../sdk/index.ts";
 import { firstMissing } from "../../compat/interop/prepare.ts";
 import { freePorts } from "../../support/free-ports.ts";
@@ -58,7 +57,7 @@ export async function runSdk(args: readonly string[], record?: Recorder): Promis
     const titles = contenders.map(({ title }) => title);
     const samples: Sample[] = [];
     const caFile = options.isSecure ? join(workDir, "ca.pem") : undefined;
-    const program = fileURLToPath(new URL("./client.js", import.meta.url));
+    const program = join(import.meta.dirname, "client.ts");
     for (let run = 1; run <= options.runs; run++) {
       for (const contender of inOrderOfRun(contenders, run)) {
         process.stderr.write(`run ${run} of ${options.runs}: ${contender.title}\n`);

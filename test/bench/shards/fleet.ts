@@ -5,7 +5,7 @@ import { waitFor } from "../../support/wait.ts";
 import { countTraffic, type Traffic } from "./traffic.ts";
 
 export const itemCount = 1000;
-const program = fileURLToPath(new URL("member.js", import.meta.url));
+const program = fileURLToPath(new URL("member.ts", import.meta.url));
 
 interface Task {
   readonly id: string;

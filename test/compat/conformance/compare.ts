@@ -37,7 +37,7 @@ const mismatch = (want: Json, have: Json): string =>
 export function problemsOf(name: string, item: Case, got: CaseResults, party: Party): string[] {
   const expected = recordedCase(party === "member" ? referenceOf(name) : party, name);
   if (expected === undefined || expected.digest !== digestOf(item))
-    return [`${name}: not recorded in this form; run record.js`];
+    return [`${name}: not recorded in this form; run record.ts`];
   const difference = party === "member" ? differenceOf(name) : undefined;
   const allowed = difference?.kind;
   const own = difference?.kind === "answers of our own" ? difference.answers : {};

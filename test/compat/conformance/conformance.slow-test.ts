@@ -22,7 +22,7 @@ test("etcd's responses are recorded for every conformance case, and include ever
   const names = cases.map(({ name }) => name);
   assert.equal(new Set(names).size, names.length, "two cases have one name");
   const recordedNames = new Set(lines.flatMap((line) => Object.keys(readRecorded(line).cases)));
-  assert.deepEqual([...recordedNames].sort(), [...names].sort(), "run record.js");
+  assert.deepEqual([...recordedNames].sort(), [...names].sort(), "run record.ts");
   assert(cases.length >= 900, `${cases.length} cases`);
 
   for (const { name, item } of cases) {
@@ -31,7 +31,7 @@ test("etcd's responses are recorded for every conformance case, and include ever
       assert.equal(
         said?.digest,
         digestOf(item),
-        `${name} is not recorded from etcd ${line} in this form: run record.js`,
+        `${name} is not recorded from etcd ${line} in this form: run record.ts`,
       );
     }
   }

@@ -1,4 +1,4 @@
-// Runs the cases and prints pass or fail for each. Usage: node dist/test/compat/conformance/run.js --endpoint HOST:PORT
+// Runs the cases and prints pass or fail for each. Usage: node test/compat/conformance/run.ts --endpoint HOST:PORT
 // [--only WORD] [--as member|etcd]. Use --program member|etcd instead of --endpoint to start the servers. WORD is part
 // of a case name.
 import { parseArgs } from "node:util";

@@ -104,9 +104,9 @@ async function startHosts(network: VirtualNetwork, dir: string): Promise<Pick<Wo
   const urls = ["--listen-client-urls=http://0.0.0.0:2379", `--advertise-client-urls=http://${first.address}:2379`];
   first.launch(process.execPath, [quorateProgram, `--data-dir=${join(dir, "data")}`, "--bcrypt-cost=4", ...urls]);
   await until("true", async () => JSON.parse(await curl(first, "http://127.0.0.1:2379/health")).health);
-  const support = JSON.stringify(new URL("../../tools/discovery/consul-support.js", import.meta.url));
+  const support = JSON.stringify(new URL("../../tools/discovery/consul-support.ts", import.meta.url));
   const setup = `
-    const { connect } = await import(${JSON.stringify(new URL("../../../sdk/index.js", import.meta.url))});
+    const { connect } = await import(${JSON.stringify(new URL("../../../sdk/index.ts", import.meta.url))});
     const client = await connect({ endpoints: "127.0.0.1:2379", connectTimeout: "60s" });
     await client.kv.put("config/web/color", "blue");
     await client.kv.put("secret", "hidden");

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
-import { externalPath } from "../../support/external-data.ts";
+import { externalPath, withExternalData } from "../../support/external-data.ts";
 import { readProtocol, type Shape } from "./descriptors.ts";
 
 const { shapes } = readProtocol();
@@ -38,7 +38,7 @@ function toShape(json: Shape, owner: string): Shape {
   return { kind: "service", methods: Object.fromEntries(methods) };
 }
 
-test("the .proto files match etcd's v3 API exactly", (t) => {
+test("the .proto files match etcd's v3 API exactly", withExternalData, (t) => {
   const file = externalPath(join("spec", "etcd-v3-wire.json"));
   const published = JSON.parse(readFileSync(file, "utf8")) as { readonly [name: string]: Shape };
   const ours = [...shapes.keys()].filter((name) => etcdPackages.some((prefix) => name.startsWith(prefix)));

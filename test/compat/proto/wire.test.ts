@@ -11,8 +11,8 @@ const { shapes, files } = readProtocol();
 /** What the generated files export, by package. */
 const generated = new Map<string, { readonly [name: string]: unknown }>();
 for (const file of files) {
-  const compiled = join(repositoryRoot, "dist", "proto", "gen", file.name.replace(/\.proto$/, ".js"));
-  const exported = (await import(pathToFileURL(compiled).href)) as { readonly [name: string]: unknown };
+  const source = join(repositoryRoot, "proto", "gen", file.name.replace(/\.proto$/, ".ts"));
+  const exported = (await import(pathToFileURL(source).href)) as { readonly [name: string]: unknown };
   generated.set(file.package, { ...generated.get(file.package), ...exported });
 }
 

@@ -21,7 +21,7 @@ const required = `${image},tls.existingSecret=own`;
 
 /** Prints each key whose put was acknowledged. */
 const application = `
-  const { connect, clientOptionsFromEnv, QuorateError } = await import(${JSON.stringify(new URL("../../../sdk/index.js", import.meta.url))});
+  const { connect, clientOptionsFromEnv, QuorateError } = await import(${JSON.stringify(new URL("../../../sdk/index.ts", import.meta.url))});
   const client = await connect(clientOptionsFromEnv());
   for (let count = 0; ; count++) {
     await client.kv.put("shop/" + count, "").then(

@@ -3,11 +3,10 @@ import assert from "node:assert/strict";
 import { join } from "node:path";
 import { Registry } from "../../../recipes/index.ts";
 import { type Client, clientOptionsFromEnv, connect } from "../../../sdk/index.ts";
-import { repositoryRoot } from "../../support/paths.ts";
+import { distDir } from "../../support/built.ts";
 import { launchNode, type TestProcess } from "../../support/process.ts";
 
-export const examplePath = (program: string): string =>
-  join(repositoryRoot, "dist", "examples", `${program}.js`);
+export const examplePath = (program: string): string => join(distDir, "examples", `${program}.js`);
 
 export interface RunningShop extends AsyncDisposable {
   readonly main: TestProcess;

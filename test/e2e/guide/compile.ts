@@ -2,6 +2,7 @@
 import { spawnSync } from "node:child_process";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
+import { distDir } from "../../support/built.ts";
 import { repositoryRoot } from "../../support/paths.ts";
 
 export interface Compiled extends Disposable {
@@ -14,7 +15,7 @@ export interface Compiled extends Disposable {
 /** Compiles `sources` (file name to text) in one compiler run. Disposing of the result deletes the output. */
 export function compile(sources: ReadonlyMap<string, string>, options: object = {}): Compiled {
   // Inside dist/, both packages resolve by name. Without `paths`, they resolve to the packed declarations.
-  const dir = mkdtempSync(join(repositoryRoot, "dist", "examples-"));
+  const dir = mkdtempSync(join(distDir, "examples-"));
   const dispose = (): void => rmSync(dir, { recursive: true, force: true });
   try {
     for (const [file, text] of sources) writeFileSync(join(dir, file), text);

@@ -3,6 +3,7 @@
 import { mkdirSync, symlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import type { TestContext } from "node:test";
+import { clientPackageDir } from "../../support/built.ts";
 import { installPackages } from "../../support/npm-packages.ts";
 import { repositoryRoot } from "../../support/paths.ts";
 import { mustRun } from "../../support/process.ts";
@@ -24,7 +25,7 @@ export async function createProject(t: TestContext, packages: readonly string[],
   const dir = join(parent, "project");
   mkdirSync(join(dir, "node_modules"), { recursive: true });
   symlinkSync(repositoryRoot, join(dir, "node_modules/quorate"));
-  symlinkSync(join(repositoryRoot, "dist/node_modules/quorate-client"), join(dir, "node_modules/quorate-client"));
+  symlinkSync(clientPackageDir, join(dir, "node_modules/quorate-client"));
   writeFileSync(join(dir, "main.mjs"), source);
   return dir;
 }

@@ -11,6 +11,7 @@ import { Mutex, Registry } from "../../../recipes/index.ts";
 import { connect } from "../../../sdk/index.ts";
 import { compareRelays, startRelayedBackend } from "../../recipes/registry/calls/relays.ts";
 import { isRefused } from "../../recipes/support.ts";
+import { clientPackageDir } from "../../support/built.ts";
 import { freePorts } from "../../support/free-ports.ts";
 import { installPackages } from "../../support/npm-packages.ts";
 import { repositoryRoot } from "../../support/paths.ts";
@@ -60,7 +61,7 @@ async function build(t: TestContext): Promise<string> {
     writeFileSync(join(project, path), code);
   }
   writeFileSync(join(project, "package.json"), "{}");
-  copyPackage(join(repositoryRoot, "dist", "quorate-client"), "quorate-client", project);
+  copyPackage(clientPackageDir, "quorate-client", project);
   const env = { ...process.env, NEXT_TELEMETRY_DISABLED: "1" };
   const next = join(root, "node_modules", "next", "dist", "bin", "next");
   const { output } = await mustRun(process.execPath, [next, "build"], { cwd: project, env, timeoutMs: 600_000 });

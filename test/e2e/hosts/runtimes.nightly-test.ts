@@ -6,6 +6,7 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { pathToFileURL } from "node:url";
 import { connect } from "../../../sdk/index.ts";
+import { clientPackageDir } from "../../support/built.ts";
 import { installPackages } from "../../support/npm-packages.ts";
 import { repositoryRoot } from "../../support/paths.ts";
 import { mustRun } from "../../support/process.ts";
@@ -76,7 +77,7 @@ const programs: Record<string, { source: string; only?: string; needsExitOn?: bo
 function installClient(project: string): string {
   const client = join(project, "node_modules", "quorate-client");
   mkdirSync(client, { recursive: true });
-  cpSync(join(repositoryRoot, "dist", "quorate-client"), client, { recursive: true });
+  cpSync(clientPackageDir, client, { recursive: true });
   symlinkSync(join(repositoryRoot, "node_modules"), join(client, "node_modules"));
   return pathToFileURL(join(client, "index.mjs")).href;
 }

@@ -24,7 +24,7 @@ function sourceOf(name: string): string {
 
 test("a command that never finishes does not exit with status 0", async (t) => {
   const program = join(tempDir(t), "main.mjs");
-  cpSync(join(repositoryRoot, "dist", "tools", "cli", "main.js"), program);
+  cpSync(join(repositoryRoot, "tools/cli/main.ts"), program);
   writeFileSync(join(dirname(program), "package.json"), '{ "type": "module" }');
   writeFileSync(join(dirname(program), "dispatch.js"), "export const dispatch = () => new Promise(() => {});");
   assert.equal((await run(process.execPath, [program, "get"])).status, 13);

@@ -27,7 +27,7 @@ test("classes that are exported only as types keep their names", async () => {
 });
 
 test("the bundle names no closure at run time, and Node.js does not scan it for exports", async () => {
-  assert(!readFileSync(pathOf("index.js"), "utf8").includes("__name("));
+  assert(!readFileSync(pathOf("index.ts"), "utf8").includes("__name("));
   const [, imported] = /from "(.*)"/.exec(readFileSync(pathOf("index.mjs"), "utf8"))!;
   assert(!("connect" in (await import(pathToFileURL(pathOf(imported!)).href))));
 });

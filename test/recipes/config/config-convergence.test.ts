@@ -8,7 +8,7 @@ import { mock, test } from "node:test";
 import { isDeepStrictEqual } from "node:util";
 import { z } from "zod";
 import { replaceFile } from "../../../lib/files/atomic-file.ts";
-import { createRandom, type Random } from "../../../lib/seeded-random.ts";
+import { createRandom, type SeededRandom } from "../../../lib/seeded-random.ts";
 import {
   type Config,
   ConfigReleases,
@@ -80,7 +80,7 @@ interface Setup {
 
 class History {
   readonly faults = new Set<string>();
-  readonly #random: Random;
+  readonly #random: SeededRandom;
   readonly #layout: Setup["layout"];
   readonly #lastGood: string | undefined;
   readonly #writer: Client;
@@ -96,7 +96,7 @@ class History {
   #calls: Values[] = [];
   readonly #reloads: Promise<void>[] = [];
 
-  constructor(random: Random, { layout, lastGood }: Setup, writer: Client, app: SimulatedClient) {
+  constructor(random: SeededRandom, { layout, lastGood }: Setup, writer: Client, app: SimulatedClient) {
     this.#random = random;
     this.#layout = layout;
     this.#lastGood = lastGood;

@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { isDeepStrictEqual } from "node:util";
 import { z } from "zod";
-import { createRandom, type Random } from "../../../lib/seeded-random.ts";
+import { createRandom, type SeededRandom } from "../../../lib/seeded-random.ts";
 import {
   type Config,
   ConfigError,
@@ -40,10 +40,10 @@ type Section = { readonly [name: string]: number };
 const schema = z.record(z.string(), z.record(z.string(), z.coerce.number()));
 type Settings = z.output<typeof schema>;
 const isEmpty = (section: Section): boolean => Object.keys(section).length === 0;
-const pick = <T>(random: Random, choices: readonly T[]): T => choices[random.below(choices.length)]!;
+const pick = <T>(random: SeededRandom, choices: readonly T[]): T => choices[random.below(choices.length)]!;
 
 interface Context {
-  readonly random: Random;
+  readonly random: SeededRandom;
   readonly writer: Client;
   readonly prefix: string;
   readonly dir: string;

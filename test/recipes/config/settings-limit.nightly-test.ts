@@ -98,7 +98,7 @@ test("the deepest names within the limit fit into a heap of 512 MiB", async (t) 
   writeFileSync(path, `PORT=1\n${deepNames(2525, "__").join("=1\n")}=1\n`);
   const program = `
     import { z } from "zod";
-    import { fileSource, loadConfig } from ${JSON.stringify(new URL("../../../recipes/index.js", import.meta.url))};
+    import { fileSource, loadConfig } from ${JSON.stringify(new URL("../../../recipes/index.ts", import.meta.url))};
     const config = await loadConfig({ schema: z.object({ port: z.number() }), sources: [fileSource(process.argv[1])] });
     console.log(config.current.port);`;
   const args = ["--max-old-space-size=512", "--input-type=module", "--eval", program, path];

@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { after, test } from "node:test";
 import { isDeepStrictEqual } from "node:util";
 import { z } from "zod";
-import { createRandom, type Random } from "../../../lib/seeded-random.ts";
+import { createRandom, type SeededRandom } from "../../../lib/seeded-random.ts";
 import { type Path, valueAt, withValueAt } from "../../../recipes/config/config-tree.ts";
 import {
   ConfigError,
@@ -36,7 +36,7 @@ after(async () => {
   await server.close();
 });
 
-const pick = <T>(random: Random, choices: readonly T[]): T => choices[random.below(choices.length)]!;
+const pick = <T>(random: SeededRandom, choices: readonly T[]): T => choices[random.below(choices.length)]!;
 const texts = ["abc", '"abc"', '"a b"', "pa$$word", "a#b", " x ", "True", "007", "null", "a: b", '{"a":1}', "é\nb"];
 const spell = (path: Path): string => path.map((name) => names[name]).join("__");
 
@@ -70,7 +70,7 @@ interface Case {
 }
 
 /** Generates what is supplied for the setting at `path`. `other` is a correct setting, so that the source is not empty. */
-function generateCase(random: Random, { naming }: Carrier, path: Path, other: Entry): Case {
+function generateCase(random: SeededRandom, { naming }: Carrier, path: Path, other: Entry): Case {
   const exact = { path, variable: spell(path), text: pick(random, texts) };
   const hasVariables = naming !== "path" && naming !== "derived";
   const kind = pick(random, ["exact", "inexact", "inexact", "blank", "unread"]);
@@ -130,7 +130,7 @@ let keyCount = 0;
 
 /** Runs one generated case, and describes how it has broken the rule, if it has. */
 async function check(
-  random: Random,
+  random: SeededRandom,
   carrier: Carrier,
   dir: string,
 ): Promise<[kind: string, details: string] | undefined> {

@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { subscribe, unsubscribe } from "node:diagnostics_channel";
 import { once as nextEvent } from "node:events";
-import { createRandom, type Random } from "../../../lib/seeded-random.ts";
+import { createRandom, type SeededRandom } from "../../../lib/seeded-random.ts";
 import { JobHandle, type RecipeDiagnostics, runOnce, startSchedule, startSingleton } from "../../../recipes/index.ts";
 import type { QuorateError } from "../../../sdk/index.ts";
 import { isLongRun } from "../../support/iterations.ts";
@@ -34,10 +34,10 @@ class History {
   readonly steps: string[] = [];
   readonly #instances: Instance[] = [];
   readonly #simulation: Simulation;
-  readonly #random: Random;
+  readonly #random: SeededRandom;
   readonly #launch: (instance: Instance) => () => Promise<unknown>;
 
-  constructor(simulation: Simulation, random: Random, launch: (instance: Instance) => () => Promise<unknown>) {
+  constructor(simulation: Simulation, random: SeededRandom, launch: (instance: Instance) => () => Promise<unknown>) {
     this.#simulation = simulation;
     this.#random = random;
     this.#launch = launch;

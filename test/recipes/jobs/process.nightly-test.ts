@@ -7,7 +7,7 @@ import { pathToFileURL } from "node:url";
 import { repositoryRoot } from "../../support/paths.ts";
 import { eachTarget } from "../support.ts";
 
-const packageUrl = pathToFileURL(join(repositoryRoot, "dist", "recipes", "everything.js")).href;
+const packageUrl = pathToFileURL(join(repositoryRoot, "recipes/everything.ts")).href;
 
 /** Runs a program that must exit without being killed. */
 function run(program: string, endpoint: string) {

@@ -19,13 +19,16 @@ await inspector.post("Profiler.startPreciseCoverage", { callCount: true, detaile
 const { Election, Mutex, openSession, ReadWriteLock, Semaphore } = await import("../../../recipes/index.ts");
 const { simulate } = await import("../../support/simulation.ts");
 
+const rootUrl = new URL("../../../", import.meta.url).href;
+
 /** Returns, for each function of the product, how often its busiest block has run since the last call. */
 async function takeCounts(): Promise<Map<string, number>> {
   const counts = new Map<string, number>();
   for (const { url, functions } of (await inspector.post("Profiler.takePreciseCoverage")).result) {
-    const [, file] = /\/dist\/((?:sdk|recipes|server)\/.*)/.exec(url) ?? [];
+    const [file] = /^(?:lib|sdk|recipes|server)\/.*/.exec(url.replace(rootUrl, "")) ?? [];
     // The work of these depends on the last flush and on the size of the store. Their callers are counted.
-    if (file === undefined || /^server\/(lib|core\/(storage|wal))\//.test(file)) continue;
+    if (file === undefined || /^(lib\/(bytes|collections|files)|server\/(lib|core\/(storage|wal)))\//.test(file))
+      continue;
     for (const { functionName, ranges } of functions)
       counts.set(`${file}@${ranges[0]!.startOffset} ${functionName}`, Math.max(...ranges.map(({ count }) => count)));
   }

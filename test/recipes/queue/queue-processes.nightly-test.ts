@@ -8,7 +8,7 @@ import { waitFor } from "../../support/wait.ts";
 import { eachTarget } from "../support.ts";
 import { emptyCounts } from "./queue-support.ts";
 
-const program = fileURLToPath(new URL("queue-worker.js", import.meta.url));
+const program = fileURLToPath(new URL("queue-worker.ts", import.meta.url));
 
 eachTarget((world) => {
   test("an item that kills its worker is the only dead letter at concurrency 4", async () => {

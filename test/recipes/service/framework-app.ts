@@ -50,12 +50,12 @@ if (kind === "express") {
 } else {
   const [{ Module }, { NestFactory }] = [await import("@nestjs/common"), await import("@nestjs/core")];
   const { QuorateModule } = await import("../../../recipes/nestjs/index.ts");
-  @Module({ imports: [QuorateModule.forRoot(options)] })
   class AppModule {
     onApplicationShutdown(): void {
       console.log("application hook");
     }
   }
+  Module({ imports: [QuorateModule.forRoot(options)] })(AppModule);
   const app = await NestFactory.create(AppModule, { logger: false, return503OnClosing: true });
   if (name !== "forbidden") await attach(app.get(QuorateService));
   app.enableShutdownHooks();

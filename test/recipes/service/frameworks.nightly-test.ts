@@ -17,7 +17,7 @@ import { type Exit, launchNode } from "../../support/process.ts";
 import { waitFor } from "../../support/wait.ts";
 import { isRefused } from "../support.ts";
 
-const program = join(repositoryRoot, "dist", "test", "recipes", "service", "framework-app.js");
+const program = join(repositoryRoot, "test/recipes/service/framework-app.ts");
 const kinds: readonly (readonly [kind: string, exit: Exit, runsHooks: boolean])[] = [
   ["express", [0, null], false],
   ["fastify", [0, null], true],

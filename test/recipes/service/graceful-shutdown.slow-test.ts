@@ -18,7 +18,7 @@ import { TcpProxy } from "../../support/tcp-proxy.ts";
 import { waitFor } from "../../support/wait.ts";
 import { eachTarget } from "../support.ts";
 
-const program = join(repositoryRoot, "dist", "test", "recipes", "service", "orderly-service.js");
+const program = join(repositoryRoot, "test/recipes/service/orderly-service.ts");
 /** These services never need the cluster. */
 const offline = { connection: { endpoints: "http://127.0.0.1:1", lazy: true } };
 

@@ -61,8 +61,8 @@ const hosts = {
     return [app.quorate, app.server];
   },
   async NestJS(t, options, handle) {
-    @Module({ imports: [QuorateModule.forRoot(options)] })
     class AppModule {}
+    Module({ imports: [QuorateModule.forRoot(options)] })(AppModule);
     const app = await NestFactory.create(AppModule, { logger: false });
     t.after(() => app.close());
     await app.use(handle).listen(0, "127.0.0.1");

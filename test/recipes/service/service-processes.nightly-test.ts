@@ -26,7 +26,7 @@ eachTarget((world) => {
       import { createServer } from "node:http";
       import { createRequire } from "node:module";
       import { setTimeout as sleep } from "node:timers/promises";
-      import { connectService, Election, Mutex, Queue, runOnce } from ${urlOf("dist/recipes/index.js")};
+      import { connectService, Election, Mutex, Queue, runOnce } from ${urlOf("recipes/index.ts")};
       const require = createRequire(${urlOf("package.json")});
       const connection = { endpoints: ${JSON.stringify(world.server.endpoint)}, connectTimeout: "60s" };
       const connect = (options) => connectService({ connection, gracePeriod: "10m", exitOn: ["SIGTERM"], ...options });
@@ -101,7 +101,7 @@ eachTarget((world) => {
     await using app = start(
       t,
       `const grpc = require("@grpc/grpc-js");
-      const { call } = await import(${urlOf("dist/test/recipes/service/bytes-method.js")});
+      const { call } = await import(${urlOf("test/recipes/service/bytes-method.ts")});
       const server = new grpc.Server();
       server.addService({ call }, { call: (_, reply) => (console.log("called"), told().then(() => reply(null, Buffer.from("done")))) });
       const port = await new Promise((resolve) => server.bindAsync("127.0.0.1:0", grpc.ServerCredentials.createInsecure(), (_, port) => resolve(port)));

@@ -9,7 +9,7 @@ import { connectService } from "../../../recipes/index.ts";
 import { repositoryRoot } from "../../support/paths.ts";
 import { run } from "../../support/process.ts";
 
-const recipesUrl = JSON.stringify(pathToFileURL(join(repositoryRoot, "dist", "recipes", "index.js")));
+const recipesUrl = JSON.stringify(pathToFileURL(join(repositoryRoot, "recipes/index.ts")));
 /** These services never need the cluster. */
 const offline = { connection: { endpoints: "http://127.0.0.1:1", lazy: true } };
 const connectSource = `async (options) =>

@@ -44,7 +44,7 @@ test("SIGKILL frees a lock and removes an instance, on three members with auth",
   await root.auth.roles.grantPermission("app", "readwrite", { prefix: "" });
   await root.auth.users.add("app", "secret");
   await root.auth.users.grantRole("app", "app");
-  const packageUrl = pathToFileURL(`${repositoryRoot}/dist/recipes/everything.js`).href;
+  const packageUrl = pathToFileURL(`${repositoryRoot}/recipes/everything.ts`).href;
   const program = `import { connect, Mutex, Registry } from ${JSON.stringify(packageUrl)};
     const credentials = { username: "app", password: "secret" };
     const client = await connect({ endpoints: ${JSON.stringify(cluster.endpoints)}, credentials });

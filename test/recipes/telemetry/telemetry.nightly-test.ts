@@ -237,7 +237,7 @@ eachTarget(
     });
 
     test("background calls create no spans, even if the package was loaded inside a span", async () => {
-      const entryPoint = new URL("../../../recipes/everything.js", import.meta.url);
+      const entryPoint = new URL("../../../recipes/everything.ts", import.meta.url);
       const program = `
         import { AsyncLocalStorage } from "node:async_hooks";
         import * as api from "@opentelemetry/api";

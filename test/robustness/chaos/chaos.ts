@@ -37,7 +37,7 @@ const { values } = parseOptionsOrExit(usage, {
 });
 
 const build = mutate(values.mutants.split(",").filter((name) => name !== ""));
-const campaign: typeof import("./run.ts") = await import(new URL("test/robustness/chaos/run.js", build).href);
+const campaign: typeof import("./run.ts") = await import(new URL("test/robustness/chaos/run.ts", build).href);
 
 const seed = values.seed === undefined ? Math.floor(Math.random() * 2 ** 31) : Number(values.seed);
 const durationMs = Number(values.minutes) * 60_000;

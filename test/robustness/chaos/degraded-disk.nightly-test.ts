@@ -66,7 +66,7 @@ const untilReplaced = (member: ClusterMember, observer: Client): Promise<void> =
   );
 
 test("a leader whose WAL hangs reports it and transfers leadership, and clients move on", async () => {
-  const program = () => ["--import", new URL("./cluster/hanging-wal.js", import.meta.url).href, quorateProgram];
+  const program = () => ["--import", new URL("./cluster/hanging-wal.ts", import.meta.url).href, quorateProgram];
   await using cluster = await Cluster.start({ size: 3, hasNetwork: false, program });
   const member = await prepare(cluster);
   await using other = await connectTo(cluster.member("m2"));

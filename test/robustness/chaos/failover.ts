@@ -1,5 +1,5 @@
 // Measures failover in a three-member cluster with default timeouts, from the leader's SIGKILL to the next acknowledged
-// write. Usage: `node dist/test/robustness/chaos/failover.js [--kills 20]`.
+// write. Usage: `node test/robustness/chaos/failover.ts [--kills 20]`.
 import { type Client, connect } from "../../../sdk/index.ts";
 import { sleep } from "../../support/wait.ts";
 import { Cluster } from "./cluster/cluster.ts";
@@ -82,7 +82,7 @@ export function quantile(values: readonly number[], part: number): number {
   return sorted[Math.min(sorted.length - 1, Math.floor(part * sorted.length))] ?? 0;
 }
 
-if (process.argv[1]?.endsWith("failover.js")) {
+if (import.meta.main) {
   const at = process.argv.indexOf("--kills");
   const kills = at === -1 ? 20 : Number(process.argv[at + 1]);
   await using cluster = await Cluster.start({ size: 3, hasNetwork: false });

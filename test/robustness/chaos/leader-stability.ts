@@ -1,5 +1,5 @@
 // Measures elections, lost leases and write latency during a member's stall, a slow leader disk, and a large snapshot
-// transfer. Usage: `node dist/test/robustness/chaos/leader-stability.js [--mebibytes 200]`.
+// transfer. Usage: `node test/robustness/chaos/leader-stability.ts [--mebibytes 200]`.
 
 import type { LeaseHandle } from "../../../sdk/for-recipes.ts";
 import { type Client, connect } from "../../../sdk/index.ts";
@@ -178,7 +178,7 @@ export function formatStability(rows: readonly Stability[]): string {
   return [`${"".padEnd(46)}${head}`, ...lines].join("\n");
 }
 
-if (process.argv[1]?.endsWith("leader-stability.js")) {
+if (import.meta.main) {
   const at = process.argv.indexOf("--mebibytes");
   const mebibytes = at === -1 ? 200 : Number(process.argv[at + 1]);
   const rows: Stability[] = [];

@@ -1,5 +1,5 @@
 // Measures the effect on clients of a leadership transfer under load, triggered by MoveLeader, SIGTERM or the leader's
-// removal. Usage: `node dist/test/robustness/chaos/leadership-transfer.js [--rounds 5] [--writes 1000]`.
+// removal. Usage: `node test/robustness/chaos/leadership-transfer.ts [--rounds 5] [--writes 1000]`.
 import { connectedForMs } from "../../../server/core/replica/membership/checks.ts";
 import { sleep } from "../../support/wait.ts";
 import { Cluster, type ClusterMember } from "./cluster/cluster.ts";
@@ -112,7 +112,7 @@ async function compare(
   };
 }
 
-if (process.argv[1]?.endsWith("leadership-transfer.js")) {
+if (import.meta.main) {
   const numberAfter = (flag: string, usual: number): number => {
     const at = process.argv.indexOf(flag);
     return at === -1 ? usual : Number(process.argv[at + 1]);

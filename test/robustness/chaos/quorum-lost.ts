@@ -1,5 +1,5 @@
 // Stops two of three members and measures the errors, latency, memory and recovery time of the third. Usage: `node
-// dist/test/robustness/chaos/quorum-lost.js [--seconds 60]`.
+// test/robustness/chaos/quorum-lost.ts [--seconds 60]`.
 import { readFileSync } from "node:fs";
 import { sleep } from "../../support/wait.ts";
 import { Cluster, type ClusterMember } from "./cluster/cluster.ts";
@@ -118,7 +118,7 @@ async function untilWritten(member: ClusterMember): Promise<number> {
   throw new Error(`no write was acknowledged within ${backMsMax} ms of the others' return`);
 }
 
-if (process.argv[1]?.endsWith("quorum-lost.js")) {
+if (import.meta.main) {
   const at = process.argv.indexOf("--seconds");
   const lastsMs = (at === -1 ? 60 : Number(process.argv[at + 1])) * 1000;
   for (const survivor of ["leader", "follower"] as const) {

@@ -1,5 +1,5 @@
 // One chaos run: starts a cluster, runs clients under faults, and checks the results.
-import { createRandom, type Random } from "../../../lib/seeded-random.ts";
+import { createRandom, type SeededRandom } from "../../../lib/seeded-random.ts";
 import { sleep } from "../../support/wait.ts";
 import { audit } from "./audit.ts";
 import { Cluster, failpointMember } from "./cluster/cluster.ts";
@@ -84,7 +84,7 @@ export async function runCampaign(options: CampaignOptions): Promise<Report> {
 
 class Run {
   readonly #cluster: Cluster;
-  readonly #random: Random;
+  readonly #random: SeededRandom;
   readonly #options: CampaignOptions;
   readonly #startedMs: number;
   readonly #recorder = new Recorder();
@@ -97,7 +97,7 @@ class Run {
   readonly #followers: readonly Follower[];
   readonly #problems: string[] = [];
 
-  constructor(cluster: Cluster, random: Random, options: CampaignOptions, startedMs: number) {
+  constructor(cluster: Cluster, random: SeededRandom, options: CampaignOptions, startedMs: number) {
     this.#cluster = cluster;
     this.#random = random;
     this.#options = options;
@@ -254,7 +254,7 @@ class Run {
 }
 
 /** Draws faults by weight, but uses every kind once before repeating any. */
-function createDraw(faults: readonly Fault[], random: Random): () => Fault {
+function createDraw(faults: readonly Fault[], random: SeededRandom): () => Fault {
   let round = [...faults];
   return () => {
     if (round.length === 0) round = faults.flatMap((fault) => Array.from({ length: fault.weight ?? 1 }, () => fault));

@@ -1,5 +1,5 @@
 // A follower that needs a snapshot over a slow link, under continuous writes, must catch up with a single snapshot.
-// Usage: `node dist/test/robustness/chaos/slow-follower.js [--mebibytes 1024] [--link 20] [--writes 5]`. The link and
+// Usage: `node test/robustness/chaos/slow-follower.ts [--mebibytes 1024] [--link 20] [--writes 5]`. The link and
 // write rates are in MB/s.
 import { type Client, connect } from "../../../sdk/index.ts";
 import { sleep } from "../../support/wait.ts";
@@ -118,7 +118,7 @@ async function untilItKeepsUp(cluster: Cluster, follower: ClusterMember, endMs: 
   return false;
 }
 
-if (process.argv[1]?.endsWith("slow-follower.js")) {
+if (import.meta.main) {
   const numberOf = (flag: string, usual: number): number => {
     const at = process.argv.indexOf(flag);
     return at === -1 ? usual : Number(process.argv[at + 1]);

@@ -11,8 +11,8 @@ import { tempDir } from "../../support/temp-dir.ts";
 import { VirtualClock } from "../../support/virtual-clock.ts";
 
 const program = `
-  import { lockDir } from ${JSON.stringify(new URL("../../../server/lifecycle/datadir/dir-lock.js", import.meta.url).href)};
-  import { systemClock } from ${JSON.stringify(new URL("../../../lib/time/system-clock.js", import.meta.url).href)};
+  import { lockDir } from ${JSON.stringify(new URL("../../../server/lifecycle/datadir/dir-lock.ts", import.meta.url).href)};
+  import { systemClock } from ${JSON.stringify(new URL("../../../lib/time/system-clock.ts", import.meta.url).href)};
   setInterval(() => undefined, 1000);
   try {
     await lockDir(process.argv[1], { clock: systemClock, onLost: () => process.exit(5) });

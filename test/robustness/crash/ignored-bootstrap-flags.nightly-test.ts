@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { join } from "node:path";
 import { test } from "node:test";
-import { type Logger, silentLogger } from "../../../lib/log/logger.ts";
+import { type StructuredLogger, silentLogger } from "../../../lib/log/logger.ts";
 import { startLocalMember } from "../../support/local-member.ts";
 import { tempDir } from "../../support/temp-dir.ts";
 
@@ -10,7 +10,7 @@ test("a member logs that it ignores the bootstrap flags of another cluster", asy
   const dataDir = join(tempDir(t), "data");
   const start = async (...flags: readonly string[]): Promise<string> => {
     const warnings: string[] = [];
-    const logger: Logger = {
+    const logger: StructuredLogger = {
       ...silentLogger,
       log: (level, message) => {
         if (level === "warn") warnings.push(message);

@@ -2,7 +2,7 @@
 // acknowledged data each time.
 import assert from "node:assert/strict";
 import { ClientError, Status } from "nice-grpc";
-import { createRandom, type Random } from "../../../lib/seeded-random.ts";
+import { createRandom, type SeededRandom } from "../../../lib/seeded-random.ts";
 import { Compare_CompareResult, Compare_CompareTarget } from "../../../proto/gen/etcdserverpb/rpc.ts";
 import { Event_EventType } from "../../../proto/gen/mvccpb/kv.ts";
 import { quorateTarget, type ServerUnderTest } from "../../support/server-under-test.ts";
@@ -55,7 +55,7 @@ export async function runKillLoop(options: StormOptions): Promise<StormReport> {
 
 class Storm {
   readonly #server: ServerUnderTest;
-  readonly #random: Random;
+  readonly #random: SeededRandom;
   readonly #ledger = new Ledger();
   readonly #leases = new LeaseTracker();
   /** The last known value of each writer's key pair. */
@@ -68,7 +68,7 @@ class Storm {
   #slowestStartMs = 0;
   #killedWhileStarting = 0;
 
-  constructor(server: ServerUnderTest, random: Random) {
+  constructor(server: ServerUnderTest, random: SeededRandom) {
     this.#server = server;
     this.#random = random;
     this.#wire = openWire(server.endpoint);

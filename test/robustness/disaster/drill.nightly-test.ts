@@ -23,7 +23,7 @@ describe("disaster drill", () => {
 
   for (const [name, options, message] of mutants) {
     test(`${name} is killed`, async (t) => {
-      const url = new URL("test/robustness/disaster/local-site.js", builds.get(name));
+      const url = new URL("test/robustness/disaster/local-site.ts", builds.get(name));
       const mutated: typeof import("./local-site.ts") = await import(url.href);
       await using site = await mutated.startLocalSite(tempDir(t));
       await assert.rejects(runDrill(site, options), { name: "LockViolation", message });

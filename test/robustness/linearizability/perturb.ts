@@ -1,10 +1,10 @@
 // Perturbs a legal history to imitate a real violation: a wrong or stale response, a lost or duplicated write, or a
 // shifted time. The result may still be linearizable.
-import type { Random } from "../../../lib/seeded-random.ts";
+import type { SeededRandom } from "../../../lib/seeded-random.ts";
 import type { KeyValue, Operation, Result } from "./operation.ts";
 import { pick } from "./random-requests.ts";
 
-type Damage = (random: Random, history: readonly Operation[]) => readonly Operation[];
+type Damage = (random: SeededRandom, history: readonly Operation[]) => readonly Operation[];
 
 export const damages: { readonly [name: string]: Damage } = {
   "an answer of another operation of its kind": (random, history) =>
@@ -58,12 +58,12 @@ export const damages: { readonly [name: string]: Damage } = {
 };
 
 /** Applies one random perturbation. */
-export function damage(random: Random, history: readonly Operation[]): readonly Operation[] {
+export function damage(random: SeededRandom, history: readonly Operation[]): readonly Operation[] {
   return pick(random, Object.values(damages))(random, history);
 }
 
 function changeOne(
-  random: Random,
+  random: SeededRandom,
   history: readonly Operation[],
   change: (operation: Operation, result: Result) => Operation,
 ): readonly Operation[] {

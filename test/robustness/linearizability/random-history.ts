@@ -1,6 +1,6 @@
 // Generates histories that are linearizable by construction, by running clients against the sequential model. Some
 // requests and responses are lost, and some requests are applied long after the client gave up.
-import type { Random } from "../../../lib/seeded-random.ts";
+import type { SeededRandom } from "../../../lib/seeded-random.ts";
 import type { Operation, Request, Result, RevisionChanges } from "./operation.ts";
 import { pick, RequestDrawer, type RequestMix } from "./random-requests.ts";
 import { StoreModel } from "./store-model.ts";
@@ -26,7 +26,7 @@ interface Running {
   isLost: boolean;
 }
 
-export function drawHistory(random: Random, mix: HistoryMix): RandomHistory {
+export function drawHistory(random: SeededRandom, mix: HistoryMix): RandomHistory {
   const store = new StoreModel();
   const drawer = new RequestDrawer(random, mix);
   const changes = new Map<number, RevisionChanges>();

@@ -1,5 +1,5 @@
 // Generates random requests. Values are unique, so each read identifies the write that it observed.
-import type { Random } from "../../../lib/seeded-random.ts";
+import type { SeededRandom } from "../../../lib/seeded-random.ts";
 import type { Compare, Keys, RangeRequest, Request, TxnRequest, TxnStep } from "./operation.ts";
 
 /** The key space and the weight of each kind of request. A weight of 0 disables the kind. */
@@ -37,15 +37,15 @@ const compareResults = ["equal", "greater", "less", "not-equal"] as const;
 const compareTargets = ["version", "create", "mod", "value", "lease"] as const;
 const sortTargets = ["key", "version", "create", "mod", "value"] as const;
 
-export function pick<T>(random: Random, choices: readonly T[]): T {
+export function pick<T>(random: SeededRandom, choices: readonly T[]): T {
   return choices[random.below(choices.length)] as T;
 }
 
 export class RequestDrawer {
-  readonly #random: Random;
+  readonly #random: SeededRandom;
   readonly #mix: RequestMix;
 
-  constructor(random: Random, mix: RequestMix) {
+  constructor(random: SeededRandom, mix: RequestMix) {
     this.#random = random;
     this.#mix = mix;
   }

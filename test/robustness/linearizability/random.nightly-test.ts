@@ -2,7 +2,7 @@
 // force.
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { createRandom, type Random } from "../../../lib/seeded-random.ts";
+import { createRandom, type SeededRandom } from "../../../lib/seeded-random.ts";
 import { iterations } from "../../support/iterations.ts";
 import { seedFromEnvironment } from "../../support/seed.ts";
 import { isLegalByForce } from "./brute-force.ts";
@@ -100,7 +100,7 @@ test(`a shrunk counterexample is small and still a violation (seed ${seed})`, ()
 });
 
 test(`30,000 operations are checked quickly (seed ${seed})`, () => {
-  const random: Random = createRandom(seed).fork("large");
+  const random: SeededRandom = createRandom(seed).fork("large");
   const keys = Array.from({ length: 40 }, (_, at) => `key${String(at).padStart(2, "0")}`);
   const mix = {
     ...smallMix,

@@ -33,7 +33,7 @@ test("each mutant has a unique, module-prefixed name and a description", () => {
 });
 
 test("a mutant affects only its own build", async () => {
-  const url = (build: URL): string => new URL("server/core/raft/inflights.js", build).href;
+  const url = (build: URL): string => new URL("server/core/raft/inflights.ts", build).href;
   const isFull = async (build: URL): Promise<boolean> => {
     const { Inflights }: typeof import("../../../server/core/raft/inflights.ts") = await import(url(build));
     const inflights = new Inflights(1, 1000);

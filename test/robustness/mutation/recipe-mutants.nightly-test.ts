@@ -1,29 +1,22 @@
-// Checks that every recipe mutant that names a regular test is killed by it. recipe-mutants.sim-test.ts has the others.
-import { copyFileSync, mkdirSync } from "node:fs";
 import { dirname } from "node:path";
 import { describe, test } from "node:test";
 import { launchNode } from "../../support/process.ts";
-import { mutateEach } from "./mutate.ts";
+import { addTestFile, mutantEnvironment, mutate } from "./mutate.ts";
 import { recipeMutants } from "./recipes.ts";
 
 const byTests = recipeMutants.flatMap(({ name, killedBy }) =>
   typeof killedBy === "string" ? [] : [{ name, killedBy }],
 );
-const builds = mutateEach(byTests.map(({ name }) => name));
-// The child is an independent test run. With etcd removed from its environment, it tests only Quorate.
-const { NODE_TEST_CONTEXT: _, QUORATE_ETCD_DIR: __, QUORATE_ETCD_ONLY: ___, ...environment } = process.env;
+// With etcd removed from its environment, the child tests only Quorate.
+const { QUORATE_ETCD_DIR: _, QUORATE_ETCD_ONLY: __, ...environment } = mutantEnvironment;
 const env = { ...environment, PATH: dirname(process.execPath) };
 
 describe("regular tests kill their recipe mutants", { concurrency: 2 }, () => {
   for (const { name: mutant, killedBy } of byTests) {
     test(`${mutant} is killed`, async () => {
       const [file, name] = killedBy;
-      const path = `test/recipes/${file}.test.js`;
-      const mutated = new URL(path, builds.get(mutant));
-      // The copy has no test files, and so lacks a directory that holds nothing else.
-      mkdirSync(new URL(".", mutated), { recursive: true });
-      copyFileSync(new URL(`../../../${path}`, import.meta.url), mutated);
-      const args = ["--test-reporter=tap", `--test-name-pattern=${name}`, mutated.pathname];
+      const mutated = addTestFile(mutate([mutant]), `recipes/${file}`);
+      const args = ["--test-reporter=tap", `--test-name-pattern=${name}`, mutated];
       // Use a process group, so that the child's servers are killed with it.
       const child = launchNode(args, { env, detached: true, stderr: "inherit" });
       try {

@@ -1,14 +1,13 @@
 // Checks that the regular tests kill the mutants of storage, corruption detection and enrollment.
 import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
-import { copyFileSync, mkdirSync } from "node:fs";
 import { test } from "node:test";
 import { isLongRun } from "../../support/iterations.ts";
 import { appMutants } from "./apps.ts";
 import { commandMutants } from "./commands.ts";
 import { consoleMutants } from "./console.ts";
 import { importMutants } from "./imports.ts";
-import { mutateEach } from "./mutate.ts";
+import { addTestFile, mutantEnvironment, mutate } from "./mutate.ts";
 import { moveMutants, pkiMutants, renewalMutants } from "./pki.ts";
 import { startMutants } from "./start.ts";
 
@@ -112,20 +111,13 @@ const killers: readonly (readonly [mutant: string, file: string, test: string])[
   ),
 ];
 
-const builds = mutateEach(killers.map(([mutant]) => mutant));
-// The child is an independent test run.
-const { NODE_TEST_CONTEXT: _, ...environment } = process.env;
-
 for (const [mutant, file, name] of killers) {
   test(`${mutant} is killed`, () => {
-    const path = `test/${file}.test.js`;
-    const mutated = new URL(path, builds.get(mutant));
-    mkdirSync(new URL(".", mutated), { recursive: true });
-    copyFileSync(new URL(`../../../${path}`, import.meta.url), mutated);
+    const mutated = addTestFile(mutate([mutant]), file);
     const { status, stdout } = spawnSync(
       process.execPath,
-      ["--test-reporter=tap", `--test-name-pattern=${name}`, mutated.pathname],
-      { encoding: "utf8", env: environment },
+      ["--test-reporter=tap", `--test-name-pattern=${name}`, mutated],
+      { encoding: "utf8", env: mutantEnvironment },
     );
     assert.equal(status, 1, stdout);
     // The test must fail on an assertion, not because it failed to load.

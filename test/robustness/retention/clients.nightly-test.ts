@@ -11,7 +11,7 @@ import { startManagedMember, startOwnPkiMember } from "./deployment.ts";
 import { Meter, maxRoundBytes } from "./meter.ts";
 
 async function checkClient(t: TestContext, meter: Meter, setup: ClientSetup): Promise<void> {
-  const script = fileURLToPath(new URL("client-process.js", import.meta.url));
+  const script = fileURLToPath(new URL("client-process.ts", import.meta.url));
   await using client = launchNode([...meter.nodeFlags, script, JSON.stringify(setup)], { ipc: true });
   const receive = async () => {
     const message = await Promise.race([once(client.child, "message"), client.closed.then(() => undefined)]);

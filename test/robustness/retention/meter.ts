@@ -44,7 +44,7 @@ export class Meter {
 
   private constructor(dir: string) {
     this.#dir = dir;
-    const probe = new URL(`probe.js?dir=${encodeURIComponent(dir)}`, import.meta.url);
+    const probe = new URL(`probe.ts?dir=${encodeURIComponent(dir)}`, import.meta.url);
     // V8 would otherwise optimize and discard code, and work in the background, while a process is measured. Only the inner
     // loop of bcrypt is too slow without that.
     const steady = [

@@ -1,7 +1,7 @@
 // Changes users, roles and permissions concurrently with the workload.
 
 import type { ByteString } from "../../../lib/bytes/byte-string.ts";
-import type { Random } from "../../../lib/seeded-random.ts";
+import type { SeededRandom } from "../../../lib/seeded-random.ts";
 import type { AuthCommand } from "../../../server/core/state/auth/auth-command.ts";
 import { rootName } from "../../../server/core/state/auth/auth-store.ts";
 import type { KeyRange } from "../../../server/core/state/key-range.ts";
@@ -15,7 +15,7 @@ const everything: KeyRange = { kind: "interval", from: "\0", to: undefined };
 export const userOfClient = (index: number): ByteString => users[index % users.length]!;
 
 /** Creates users and roles, enables auth, and then keeps changing permissions. */
-export async function runAdministrator(world: World, random: Random, keys: readonly string[]): Promise<void> {
+export async function runAdministrator(world: World, random: SeededRandom, keys: readonly string[]): Promise<void> {
   const { scheduler, connection, isFaultPhase, note } = world;
   /** Returns true if the command is known to have been applied. */
   const tell = async (command: AuthCommand): Promise<boolean> => {

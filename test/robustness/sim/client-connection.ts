@@ -2,7 +2,7 @@
 // member, it stands in for the gRPC services and calls the replica.
 
 import type { ByteString } from "../../../lib/bytes/byte-string.ts";
-import type { Random } from "../../../lib/seeded-random.ts";
+import type { SeededRandom } from "../../../lib/seeded-random.ts";
 import { ReplicaError, type ReplicaErrorCode } from "../../../server/core/replica/errors.ts";
 import { rootName } from "../../../server/core/state/auth/auth-store.ts";
 import { authorize } from "../../../server/core/state/auth/authorize.ts";
@@ -29,7 +29,7 @@ export type Answer<T> =
 
 export interface ClientConnectionOptions {
   readonly scheduler: Scheduler;
-  readonly random: Random;
+  readonly random: SeededRandom;
   readonly onOperation: (operation: Operation) => void;
   /** Called when a serializable read returns. */
   readonly onSerializableRead: (operation: Operation) => void;

@@ -1,6 +1,6 @@
 // Simulated KV and lease clients. Each sends one request at a time and records the responses with their times.
 import type { ByteString } from "../../../lib/bytes/byte-string.ts";
-import type { Random } from "../../../lib/seeded-random.ts";
+import type { SeededRandom } from "../../../lib/seeded-random.ts";
 import type { LeaseRecord } from "../linearizability/lease-check.ts";
 import { RequestDrawer } from "../linearizability/random-requests.ts";
 import type { SimMember } from "./sim-member.ts";
@@ -32,10 +32,10 @@ export function createCommon(world: World): Common {
 /** Selects a client's member. The client stays with one member until a request fails. */
 class Contact {
   readonly #world: World;
-  readonly #random: Random;
+  readonly #random: SeededRandom;
   #member: SimMember | undefined;
 
-  constructor(world: World, random: Random) {
+  constructor(world: World, random: SeededRandom) {
     this.#world = world;
     this.#random = random;
   }
@@ -59,7 +59,7 @@ class Contact {
 export async function runKvClient(
   world: World,
   { name, user }: { readonly name: string; readonly user: ByteString },
-  random: Random,
+  random: SeededRandom,
   common: Common,
 ): Promise<void> {
   const { scheduler, profile, connection } = world;
@@ -105,14 +105,14 @@ export async function runKvClient(
 /** Grants leases, attaches keys, renews them for a while, and lets most of them expire. */
 export class LeaseHolder {
   readonly #world: World;
-  readonly #random: Random;
+  readonly #random: SeededRandom;
   readonly #common: Common;
   readonly #name: string;
   readonly #contact: Contact;
   /** The grant and renewal times of each granted lease. */
   readonly records: Omit<LeaseRecord, "end">[] = [];
 
-  constructor(world: World, name: string, random: Random, common: Common) {
+  constructor(world: World, name: string, random: SeededRandom, common: Common) {
     this.#world = world;
     this.#name = name;
     this.#random = random;

@@ -1,6 +1,6 @@
 // Connection-level events: resets, and the refused redials that hint at a member's exit. A hint is true after a process
 // has exited, and false if a firewall rejects connections to a live one.
-import type { Random } from "../../../lib/seeded-random.ts";
+import type { SeededRandom } from "../../../lib/seeded-random.ts";
 import type { SimMember } from "./sim-member.ts";
 import { leaderOf, pick, running, type World } from "./world.ts";
 
@@ -10,7 +10,7 @@ const redialsMs = [0, 30, 90, 210, 450, 900];
 /** Reports refused redials of `target` to `member`, for as long as `isRefused` holds. */
 export function refuseRedials(
   { network }: World,
-  random: Random,
+  random: SeededRandom,
   member: SimMember,
   target: bigint,
   isRefused: () => boolean,
@@ -24,7 +24,7 @@ export function refuseRedials(
 }
 
 /** Gives true hints to the members that can reach the machine of a process that has exited. */
-export function announceExit(world: World, random: Random, exited: SimMember): void {
+export function announceExit(world: World, random: SeededRandom, exited: SimMember): void {
   const { network } = world;
   for (const member of running(world)) {
     const isReached = (): boolean => !network.isCut(member.id, exited.id) && !network.isCut(exited.id, member.id);
@@ -41,7 +41,7 @@ export function resetConnection({ network }: World, from: SimMember, to: bigint)
 }
 
 /** Resets all connections, or a random half of them. */
-export function resetConnections(world: World, random: Random): boolean {
+export function resetConnections(world: World, random: SeededRandom): boolean {
   const members = running(world);
   const isTotal = random.below(2) === 0;
   for (const from of members)
@@ -54,7 +54,7 @@ export function resetConnections(world: World, random: Random): boolean {
  * Makes a firewall reject the connections of one follower, or of all, to the live leader. The leader's own connections
  * may keep working. If they do not, it keeps serving clients while it is replaced, without a timeout in between.
  */
-export function rejectConnections(world: World, random: Random): boolean {
+export function rejectConnections(world: World, random: SeededRandom): boolean {
   const { network } = world;
   const leader = leaderOf(world);
   const followers = running(world).filter((member) => member !== leader);
@@ -69,7 +69,7 @@ export function rejectConnections(world: World, random: Random): boolean {
 }
 
 /** Gives one member false hints about any other, while all connections work. */
-export function giveFalseHints(world: World, random: Random): boolean {
+export function giveFalseHints(world: World, random: SeededRandom): boolean {
   const members = running(world);
   if (members.length < 2) return false;
   const member = pick(random, members);

@@ -1,7 +1,7 @@
 // The recovery phase: all faults are removed, and the cluster must converge. Every member must be serving with the same
 // applied index and state, every lease must expire, and reads and writes must succeed on each member.
 
-import type { Random } from "../../../lib/seeded-random.ts";
+import type { SeededRandom } from "../../../lib/seeded-random.ts";
 import { rootName } from "../../../server/core/state/auth/auth-store.ts";
 import type { InitialPeer } from "../../../server/lifecycle/datadir/identity.ts";
 import type { LeaseBounds } from "../linearizability/lease-check.ts";
@@ -34,12 +34,12 @@ export function endFaults({ network, members }: World): void {
 export class Convergence {
   readonly #world: World;
   readonly #addMember: (id: bigint, peers: readonly InitialPeer[]) => SimMember;
-  readonly #random: Random;
+  readonly #random: SeededRandom;
   #leader: bigint | undefined;
   #commit = 0;
   #stableSince: number | undefined;
 
-  constructor(world: World, random: Random, addMember: (id: bigint, peers: readonly InitialPeer[]) => SimMember) {
+  constructor(world: World, random: SeededRandom, addMember: (id: bigint, peers: readonly InitialPeer[]) => SimMember) {
     this.#random = random;
     this.#world = world;
     this.#addMember = addMember;

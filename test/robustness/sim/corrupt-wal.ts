@@ -1,13 +1,13 @@
 // Simulates bit rot in the WAL.
 
-import type { Random } from "../../../lib/seeded-random.ts";
+import type { SeededRandom } from "../../../lib/seeded-random.ts";
 import { emptyHardState, noEntryId } from "../../../server/core/raft/types.ts";
 import { recoverWal } from "../../../server/core/wal/recover.ts";
 import type { SimMember } from "./sim-member.ts";
 import { pick } from "./world.ts";
 
 /** Flips a random bit in the written part of the WAL. */
-export function corruptWal(member: SimMember, random: Random): boolean {
+export function corruptWal(member: SimMember, random: SeededRandom): boolean {
   const folder = "/member/log";
   let names: string[];
   try {

@@ -1,11 +1,11 @@
 // Stages the rare case in which a wiped voter could lose an acknowledged write. The voter acknowledges an entry that a
 // minority never received, loses its disk, and restarts together with that minority before the other members. If its
 // vote counted, they would form a quorum.
-import type { Random } from "../../../lib/seeded-random.ts";
+import type { SeededRandom } from "../../../lib/seeded-random.ts";
 import type { SimMember } from "./sim-member.ts";
 import { leaderOf, running, type World } from "./world.ts";
 
-export function emptyDisk(world: World, random: Random, victim: SimMember): void {
+export function emptyDisk(world: World, random: SeededRandom, victim: SimMember): void {
   const { scheduler, network, profile } = world;
   const members = running(world);
   const others = members.filter((member) => member !== victim && member !== leaderOf(world));

@@ -2,7 +2,7 @@
 // kinds and frequency of faults. Many seeds disable some kinds entirely, because one fault can mask a bug that another
 // exposes (swarm testing).
 
-import type { Random } from "../../../lib/seeded-random.ts";
+import type { SeededRandom } from "../../../lib/seeded-random.ts";
 import type { MaintenanceIntervals } from "../../../server/core/replica/maintenance/maintenance-intervals.ts";
 import type { WatchLimits } from "../../../server/core/watch/watch-stream.ts";
 
@@ -97,8 +97,8 @@ export interface FaultProfile {
   readonly hasAccounts: boolean;
 }
 
-const oneOf = <T>(random: Random, choices: readonly T[]): T => choices[random.below(choices.length)] as T;
-const between = (random: Random, min: number, max: number): number => min + random.next() * (max - min);
+const oneOf = <T>(random: SeededRandom, choices: readonly T[]): T => choices[random.below(choices.length)] as T;
+const between = (random: SeededRandom, min: number, max: number): number => min + random.next() * (max - min);
 
 const usualWeights: { readonly [K in FaultKind]: number } = {
   crash: 6,
@@ -138,7 +138,7 @@ const usualWeights: { readonly [K in FaultKind]: number } = {
 };
 
 /** @param favourite The kind of fault to make frequent. Default: random. */
-export function drawFaultProfile(random: Random, favourite?: Favourite): FaultProfile {
+export function drawFaultProfile(random: SeededRandom, favourite?: Favourite): FaultProfile {
   if (favourite === "join" || favourite === "repair") return forJoinScenario(drawFaultProfile(random));
   const [heartbeatIntervalMs, electionTimeoutMs] = oneOf(random, [
     [100, 1000],
@@ -222,7 +222,7 @@ export function forRecipes(profile: FaultProfile): FaultProfile {
 }
 
 /** Disables random kinds of fault and makes one kind frequent. */
-function drawWeights(random: Random, chosen: FaultKind | undefined): { readonly [K in FaultKind]: number } {
+function drawWeights(random: SeededRandom, chosen: FaultKind | undefined): { readonly [K in FaultKind]: number } {
   const drawn = oneOf(random, faultKinds);
   const favourite = chosen ?? drawn;
   const weightOf = (kind: FaultKind): number => {

@@ -2,7 +2,7 @@
 // member or the leader crashes at each step. The ordinary faults and checks apply too.
 
 import type { LogFields } from "../../../lib/log/logger.ts";
-import type { Random } from "../../../lib/seeded-random.ts";
+import type { SeededRandom } from "../../../lib/seeded-random.ts";
 import {
   configuredSize,
   credentialPrefix,
@@ -43,7 +43,7 @@ function stepOf(command: Command): JoinStep | undefined {
 export class JoinScenario {
   readonly #options: JoinScenarioOptions;
   readonly #world: World;
-  readonly #random: Random;
+  readonly #random: SeededRandom;
   readonly #hosts: SimHost[] = [];
   /** Valid tokens. Each is the name of its host. */
   readonly #tokens = new Set<string>();

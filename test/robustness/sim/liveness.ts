@@ -1,7 +1,7 @@
 // The liveness check. Slow links, links that bulk writes saturate, and clients that stop reading are not failures: under
 // them the leader must stay, and every voter must serve each request at the first attempt.
 
-import type { Random } from "../../../lib/seeded-random.ts";
+import type { SeededRandom } from "../../../lib/seeded-random.ts";
 import { rootName } from "../../../server/core/state/auth/auth-store.ts";
 import { StateError } from "../../../server/core/state/errors.ts";
 import type { WatchStream } from "../../../server/core/watch/watch-stream.ts";
@@ -23,7 +23,7 @@ const backlogMs = 1500;
 const renewalSlackMs = 300;
 
 /** Rejects with the request that was not served. */
-export async function checkLiveness(world: World, random: Random, members: readonly SimMember[]): Promise<void> {
+export async function checkLiveness(world: World, random: SeededRandom, members: readonly SimMember[]): Promise<void> {
   const { scheduler, profile, network } = world;
   // Let any election that the faults before have caused come to an end.
   await scheduler.sleep(profile.electionTimeoutMs * 2);

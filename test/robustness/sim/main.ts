@@ -25,7 +25,7 @@ function replayLine(seed: number, { mutation, favourite }: SimArguments, scenari
 async function tell({ seed, mutation, favourite }: SimArguments, scenario: Scenario): Promise<boolean> {
   const build = mutate(mutation === undefined ? [] : [mutation]);
   const { runSeed }: typeof import("./simulation.ts") = await import(
-    new URL("test/robustness/sim/simulation.js", build).href
+    new URL("test/robustness/sim/simulation.ts", build).href
   );
   const { failure, counts } = await runSeed(seed, { favourite, scenario, onLine: (line) => console.log(line) });
   console.log(JSON.stringify(counts, undefined, 1));

@@ -1,7 +1,7 @@
 // Injects faults: crashes, partitions, process pauses, disk failures and ill-timed operator actions. It never violates
 // the durability assumption that a majority of disks keep their acknowledged data.
 
-import type { Random } from "../../../lib/seeded-random.ts";
+import type { SeededRandom } from "../../../lib/seeded-random.ts";
 import type { Message } from "../../../server/core/raft/message.ts";
 import { ReplicaError } from "../../../server/core/replica/errors.ts";
 import { rootName } from "../../../server/core/state/auth/auth-store.ts";
@@ -16,7 +16,7 @@ import { leaderOf, pick, running, serving, type World } from "./world.ts";
 
 export interface NemesisOptions {
   readonly world: World;
-  readonly random: Random;
+  readonly random: SeededRandom;
   /** Creates and starts a member with the given initial peers. */
   readonly addMember: (id: bigint, peers: readonly InitialPeer[]) => SimMember;
   readonly nextId: () => bigint;
@@ -26,7 +26,7 @@ const membersMax = 6;
 
 export class Nemesis {
   readonly #world: World;
-  readonly #random: Random;
+  readonly #random: SeededRandom;
   readonly #options: NemesisOptions;
   /** The number of faults actually injected, by kind. */
   readonly counts = new Map<FaultKind, number>();

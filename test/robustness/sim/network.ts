@@ -1,6 +1,6 @@
 // The simulated peer network: latency, bandwidth, loss, duplication, reordering and partitions. It does not inspect
 // messages.
-import type { Random } from "../../../lib/seeded-random.ts";
+import type { SeededRandom } from "../../../lib/seeded-random.ts";
 import type { FaultProfile } from "./fault-profile.ts";
 import type { Scheduler } from "./scheduler.ts";
 
@@ -19,7 +19,7 @@ export interface Load {
 
 export class Network {
   readonly #scheduler: Scheduler;
-  readonly #random: Random;
+  readonly #random: SeededRandom;
   readonly #profile: FaultProfile["network"];
   /** Blocked directions, as `from>to`. */
   readonly #cut = new Set<string>();
@@ -37,7 +37,7 @@ export class Network {
   doubled = 0;
   late = 0;
 
-  constructor(scheduler: Scheduler, random: Random, profile: FaultProfile["network"]) {
+  constructor(scheduler: Scheduler, random: SeededRandom, profile: FaultProfile["network"]) {
     this.#scheduler = scheduler;
     this.#random = random;
     this.#profile = profile;

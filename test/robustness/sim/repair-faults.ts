@@ -1,7 +1,7 @@
 // The faults and checks of the repair scenario. It corrupts or deletes the store or the WAL of one, two or all members,
 // and checks that no repair destroys data. An operator steps in only if the cluster cannot be expected to heal by itself.
 
-import type { Random } from "../../../lib/seeded-random.ts";
+import type { SeededRandom } from "../../../lib/seeded-random.ts";
 import { credentialSetting } from "../../../server/core/replica/membership/records.ts";
 import { credentialDigest } from "../../../server/core/state/cluster/member-id.ts";
 import { dataFiles } from "../../../server/lib/data-files.ts";
@@ -30,7 +30,7 @@ interface Copy {
 
 export class RepairFaults {
   readonly #world: World;
-  readonly #random: Random;
+  readonly #random: SeededRandom;
   readonly #hosts: readonly SimHost[];
   readonly #fail: (what: string) => void;
   /** When each member was damaged. */
@@ -46,7 +46,7 @@ export class RepairFaults {
   #needsOperator = false;
   #recoveryMs: number | undefined;
 
-  constructor(world: World, random: Random, hosts: readonly SimHost[], fail: (what: string) => void) {
+  constructor(world: World, random: SeededRandom, hosts: readonly SimHost[], fail: (what: string) => void) {
     this.#world = world;
     this.#random = random;
     this.#hosts = hosts;

@@ -1,7 +1,7 @@
 // Scripted faults with a known outcome, run without other faults. A follower with a full or one-way partition must not
 // depose the leader (pre-vote). A partitioned leader must step down and be replaced. A leadership transfer to an
 // unreachable member must be aborted. Hints must replace a killed leader early, and must not depose a healthy one.
-import type { Random } from "../../../lib/seeded-random.ts";
+import type { SeededRandom } from "../../../lib/seeded-random.ts";
 import { announceExit, refuseRedials, resetConnections } from "./connection-faults.ts";
 import type { SimMember } from "./sim-member.ts";
 import { leaderOf, pick, running, type World } from "./world.ts";
@@ -18,7 +18,7 @@ const drills = [
 ] as const;
 
 /** Rejects if the cluster does not behave as expected. */
-export async function runScenario(world: World, random: Random): Promise<void> {
+export async function runScenario(world: World, random: SeededRandom): Promise<void> {
   const leader = leaderOf(world);
   const { voters } = leader?.core?.replica.raftStatus().confState ?? { voters: [] };
   if (leader?.core === undefined || voters.length < 3) return;
@@ -36,7 +36,7 @@ export async function runScenario(world: World, random: Random): Promise<void> {
 }
 
 /** Checks that a killed leader is replaced before any follower's election timeout can have expired. */
-async function killLeader(world: World, random: Random, leader: SimMember): Promise<void> {
+async function killLeader(world: World, random: SeededRandom, leader: SimMember): Promise<void> {
   const { profile, scheduler } = world;
   leader.crash("kill");
   // A restart that an earlier fault has scheduled could come before the followers' redials, which then give no hint.
@@ -55,7 +55,7 @@ async function killLeader(world: World, random: Random, leader: SimMember): Prom
 }
 
 /** Checks that neither resets nor false hints on one follower after another depose the leader. */
-async function hintInTurn(world: World, random: Random, leader: SimMember): Promise<void> {
+async function hintInTurn(world: World, random: SeededRandom, leader: SimMember): Promise<void> {
   const { profile, scheduler } = world;
   const term = leader.core?.replica.roleState.term;
   for (const member of running(world)) {
@@ -69,7 +69,7 @@ async function hintInTurn(world: World, random: Random, leader: SimMember): Prom
 
 async function disturb(
   world: World,
-  random: Random,
+  random: SeededRandom,
   leader: SimMember,
   follower: bigint,
   kind: (typeof drills)[number],

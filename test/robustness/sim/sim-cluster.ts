@@ -1,7 +1,7 @@
 // A simulated cluster with its network, oracle and trace. A scenario adds clients and faults, and runs it.
 
 import { assert } from "../../../lib/assert.ts";
-import type { Random } from "../../../lib/seeded-random.ts";
+import type { SeededRandom } from "../../../lib/seeded-random.ts";
 import type { InitialPeer } from "../../../server/lifecycle/datadir/identity.ts";
 import type { Operation } from "../linearizability/operation.ts";
 import { ClientConnection } from "./client-connection.ts";
@@ -45,12 +45,12 @@ export class SimCluster {
   readonly history: Operation[] = [];
   readonly nemesis: Nemesis;
   phase: "bootstrap" | "faults" | "recovery" | "over" = "bootstrap";
-  readonly #random: Random;
+  readonly #random: SeededRandom;
   #extend: Extension | undefined;
   #lastId = 0n;
   #failure: Violation | undefined;
 
-  constructor(random: Random, profile: FaultProfile, onLine?: (line: string) => void) {
+  constructor(random: SeededRandom, profile: FaultProfile, onLine?: (line: string) => void) {
     this.#random = random;
     const scheduler = new Scheduler();
     const truth = new Oracle(

@@ -1,8 +1,8 @@
 // A simulated machine with fixed flags. While its data directory has no identity, it runs the production join code. It
 // then runs a `SimMember` under the ID that it received, with the production join handler and autopilot.
 
-import type { Logger } from "../../../lib/log/logger.ts";
-import type { Random } from "../../../lib/seeded-random.ts";
+import type { StructuredLogger } from "../../../lib/log/logger.ts";
+import type { SeededRandom } from "../../../lib/seeded-random.ts";
 import { isCorruption } from "../../../server/core/replica/maintenance/corruption-handler.ts";
 import type { NewMemberRequest, NewMemberResponse } from "../../../server/core/replica/membership/join-protocol.ts";
 import { supportedFeatureVersions } from "../../../server/core/state/feature-version.ts";
@@ -24,7 +24,7 @@ export type HostConfig = MembershipOptions["config"];
 
 export interface SimHostOptions extends Pick<MembershipOptions, "hasTls" | "verifyToken"> {
   readonly world: World;
-  readonly random: Random;
+  readonly random: SeededRandom;
   readonly hasRejoinFile: boolean;
   readonly hostAt: (url: string) => SimHost | undefined;
   readonly addMember: (id: bigint, installed: NonNullable<SimMemberOptions["installed"]>) => SimMember;
@@ -34,7 +34,7 @@ export interface SimHostOptions extends Pick<MembershipOptions, "hasTls" | "veri
   /** Called when a host has been granted its repair. */
   readonly onSetAside: (host: SimHost) => void;
   readonly onOpened: (host: SimHost, core: Parameters<Extension>[0]["core"]) => void;
-  readonly log: (host: SimHost, ...line: Parameters<Logger["log"]>) => void;
+  readonly log: (host: SimHost, ...line: Parameters<StructuredLogger["log"]>) => void;
   readonly fail: (what: string, cause?: unknown) => void;
 }
 
@@ -310,8 +310,8 @@ export class SimHost {
     return BigInt(this.#options.random.below(2 ** 32)) + 1000n;
   }
 
-  #logger(): Logger {
-    const logger: Logger = { log: (...line) => this.#options.log(this, ...line), child: () => logger };
+  #logger(): StructuredLogger {
+    const logger: StructuredLogger = { log: (...line) => this.#options.log(this, ...line), child: () => logger };
     return logger;
   }
 }

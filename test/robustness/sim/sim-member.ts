@@ -1,9 +1,9 @@
 // A simulated member. Its disk and store persist across incarnations ("lives") of its process. It runs the production
 // `openMemberCore` with a simulated clock, disk and transport.
 
-import type { LogFields, Logger, LogLevel } from "../../../lib/log/logger.ts";
+import type { LogFields, LogLevel, StructuredLogger } from "../../../lib/log/logger.ts";
 import { noMetrics } from "../../../lib/metrics.ts";
-import type { Random } from "../../../lib/seeded-random.ts";
+import type { SeededRandom } from "../../../lib/seeded-random.ts";
 import type { Message } from "../../../server/core/raft/message.ts";
 import type { RoleState } from "../../../server/core/raft/types.ts";
 import { ReplicaError } from "../../../server/core/replica/errors.ts";
@@ -70,7 +70,7 @@ export interface SimMemberOptions {
   readonly scheduler: Scheduler;
   readonly network: Network;
   readonly profile: FaultProfile;
-  readonly random: Random;
+  readonly random: SeededRandom;
   readonly observer: MemberObserver;
   readonly endpoint: (id: bigint) => Endpoint | undefined;
 }
@@ -121,7 +121,7 @@ const replicaConfigOf = (profile: FaultProfile): ReplicaConfig => ({
 export class SimMember {
   readonly id: bigint;
   readonly #options: SimMemberOptions;
-  readonly #disks: Random;
+  readonly #disks: SeededRandom;
   #image: MemoryImage = createMemoryImage();
   #disk: MemoryDisk;
   #store: SimStore | undefined;
@@ -411,8 +411,8 @@ export class SimMember {
     return BigInt(this.#disks.below(2 ** 32)) + 1n;
   }
 
-  #logger(): Logger {
-    const logger: Logger = {
+  #logger(): StructuredLogger {
+    const logger: StructuredLogger = {
       log: (level, message, fields) => this.#options.observer.onLog(this, level, message, fields),
       child: () => logger,
     };

@@ -1,7 +1,7 @@
 // A simulated process, through which all of a member's callbacks run. It has its own drifting clock and can be paused.
 // After it is killed, none of its pending callbacks run.
 
-import type { Random } from "../../../lib/seeded-random.ts";
+import type { SeededRandom } from "../../../lib/seeded-random.ts";
 import type { Clock, Timer } from "../../../lib/time/clock.ts";
 import type { Scheduler } from "./scheduler.ts";
 
@@ -11,7 +11,7 @@ export interface SimProcessOptions {
   readonly rate: number;
   /** The initial reading of its clock. */
   readonly startMs: number;
-  readonly random: Random;
+  readonly random: SeededRandom;
   /** Called on an uncaught exception, which would terminate a real process. */
   readonly onUncaught: (error: unknown) => void;
   /** Whether each callback ends the event loop turn; see {@link Scheduler.endsTurn}. This is slower. */

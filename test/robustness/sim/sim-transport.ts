@@ -1,7 +1,7 @@
 // The replica's peer transport over the simulated network: Raft messages and request/response calls. There is one
 // instance per process incarnation.
 
-import type { Random } from "../../../lib/seeded-random.ts";
+import type { SeededRandom } from "../../../lib/seeded-random.ts";
 import type { Message, SnapshotMessage } from "../../../server/core/raft/message.ts";
 import { ReplicaError } from "../../../server/core/replica/errors.ts";
 import {
@@ -40,7 +40,7 @@ export interface SimTransportOptions {
   readonly startedMs: number;
   readonly ended: Promise<void>;
   readonly network: Network;
-  readonly random: Random;
+  readonly random: SeededRandom;
   readonly isEncoded: boolean;
   readonly nowMs: () => number;
   readonly handler: () => PeerHandler;

@@ -1,6 +1,6 @@
 // One run of the cluster scenario: start a cluster, run clients under faults, let the cluster converge without faults,
 // and check the recorded history.
-import { createRandom, type Random } from "../../../lib/seeded-random.ts";
+import { createRandom, type SeededRandom } from "../../../lib/seeded-random.ts";
 import { runAdministrator, userOfClient } from "./auth-workload.ts";
 import { createCommon, LeaseHolder, runKvClient } from "./clients.ts";
 import { Convergence } from "./convergence.ts";
@@ -23,7 +23,7 @@ export interface RunOptions {
 }
 
 class ClusterScenario {
-  readonly #random: Random;
+  readonly #random: SeededRandom;
   readonly #cluster: SimCluster;
   readonly #holders: LeaseHolder[] = [];
   readonly #watchers: WatchingClient[] = [];

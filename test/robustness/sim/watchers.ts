@@ -1,7 +1,7 @@
 // Simulated watch clients. Each watches a key range for the whole run and records every response. It switches members
 // on failure or at random, and resumes after the last revision that it received.
 
-import type { Random } from "../../../lib/seeded-random.ts";
+import type { SeededRandom } from "../../../lib/seeded-random.ts";
 import { Event } from "../../../proto/gen/mvccpb/kv.ts";
 import type { WatchMessage, WatchStream } from "../../../server/core/watch/watch-stream.ts";
 import type { MemberCore } from "../../../server/member/core.ts";
@@ -15,7 +15,7 @@ type WireKeyValue = NonNullable<Event["kv"]>;
 
 export class WatchingClient {
   readonly #world: World;
-  readonly #random: Random;
+  readonly #random: SeededRandom;
   readonly #name: string;
   readonly #keys: Keys;
   readonly #wants: { readonly wantsPuts: boolean; readonly wantsDeletes: boolean; readonly wantsPrevious: boolean };
@@ -28,7 +28,7 @@ export class WatchingClient {
   #compactRevision = 0;
   events = 0;
 
-  constructor(world: World, name: string, random: Random, common: Common) {
+  constructor(world: World, name: string, random: SeededRandom, common: Common) {
     this.#world = world;
     this.#name = name;
     this.#random = random;

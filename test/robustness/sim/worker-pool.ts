@@ -47,7 +47,7 @@ async function runThread(options: PoolOptions, builds: ReadonlyMap<string, URL>)
         mutation = task.mutation;
       }
       const build = mutation === undefined ? mutate([]) : (builds.get(mutation) as URL);
-      worker ??= new Worker(new URL("test/robustness/sim/sim-worker.js", build));
+      worker ??= new Worker(new URL("test/robustness/sim/sim-worker.ts", build));
       const { report, isWorkerLost } = await runTask(worker, task);
       options.onReport(report, isWorkerLost);
       if (isWorkerLost) {

@@ -1,5 +1,5 @@
 // The shared state of a simulation: scheduler, members, network, oracle and trace.
-import type { Random } from "../../../lib/seeded-random.ts";
+import type { SeededRandom } from "../../../lib/seeded-random.ts";
 import type { ClientConnection } from "./client-connection.ts";
 import type { FaultProfile } from "./fault-profile.ts";
 import type { Network } from "./network.ts";
@@ -52,6 +52,6 @@ export function leaderOf(world: World): SimMember | undefined {
   return leader;
 }
 
-export function pick<T>(random: Random, choices: readonly T[]): T {
+export function pick<T>(random: SeededRandom, choices: readonly T[]): T {
   return choices[random.below(choices.length)] as T;
 }

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
 import { ClientError, Status } from "nice-grpc";
 import { crc32 } from "../../../lib/bytes/crc32.ts";
-import type { Random } from "../../../lib/seeded-random.ts";
+import type { SeededRandom } from "../../../lib/seeded-random.ts";
 import { Compare_CompareTarget, type DeepPartial, type RequestOp } from "../../../proto/gen/etcdserverpb/rpc.ts";
 import { Event_EventType, type KeyValue } from "../../../proto/gen/mvccpb/kv.ts";
 import { sleep } from "../../support/wait.ts";
@@ -51,7 +51,7 @@ export class SoakClient {
   operations = 0;
   readonly #id: number;
   readonly #wires: readonly Wire[];
-  readonly #random: Random;
+  readonly #random: SeededRandom;
   readonly #model: Model = new Map();
   /** The keys according to the watch. */
   readonly #watched: Model = new Map();
@@ -63,7 +63,7 @@ export class SoakClient {
   #lease = 0n;
   #leaseCount = 0;
 
-  constructor(id: number, wires: readonly Wire[], random: Random) {
+  constructor(id: number, wires: readonly Wire[], random: SeededRandom) {
     this.#id = id;
     this.#wires = wires;
     this.#random = random;

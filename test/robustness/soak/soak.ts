@@ -7,7 +7,7 @@ import { mkdtempSync, readdirSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { ClientError, Status } from "nice-grpc";
-import { createRandom, type Random } from "../../../lib/seeded-random.ts";
+import { createRandom, type SeededRandom } from "../../../lib/seeded-random.ts";
 import { planMembers } from "../../support/members.ts";
 import { createMember, type ServerUnderTest } from "../../support/server-under-test.ts";
 import { sleep } from "../../support/wait.ts";
@@ -27,7 +27,7 @@ export interface SoakOptions {
 interface Cluster {
   readonly members: readonly ServerUnderTest[];
   readonly wires: readonly Wire[];
-  readonly random: Random;
+  readonly random: SeededRandom;
 }
 
 const mebibyte = 2 ** 20;

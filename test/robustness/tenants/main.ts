@@ -4,7 +4,6 @@
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
-import { fileURLToPath } from "node:url";
 import yargs from "yargs";
 import { Mutex, Registry } from "../../../recipes/index.ts";
 import { type ClientOptions, clientOptionsFromEnv, connect } from "../../../sdk/index.ts";
@@ -99,7 +98,7 @@ const deploying = (async () => {
   }
 })();
 
-const stagingProgram = fileURLToPath(new URL("staging.js", import.meta.url));
+const stagingProgram = join(import.meta.dirname, "staging.ts");
 const staging = cluster.endpoints.map((endpoint) =>
   launch(process.execPath, [stagingProgram, credentialsOf("staging"), endpoint], { stderr: "inherit" }),
 );

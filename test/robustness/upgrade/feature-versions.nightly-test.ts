@@ -18,7 +18,7 @@ import { waitFor } from "../../support/wait.ts";
 import { runInProcess } from "../../tools/cli/run-program.ts";
 import { AcknowledgedWrites, shortWalRetention, withWire } from "../crash/fs-faults/writes.ts";
 import type { Edit } from "../mutation/mutant.ts";
-import { buildWithEdits } from "../mutation/mutate.ts";
+import { copyWithEdits } from "../mutation/mutate.ts";
 import { type Build, featureVersionAt, RollingCluster } from "./rolling-cluster.ts";
 
 const { min, max: current } = supportedFeatureVersions;
@@ -39,7 +39,7 @@ const nextRelease = (minVersion: number): Edit[] => [
     broken: `{ min: ${minVersion}, max: ${next} }`,
   },
 ];
-const [nextBuild, tooNewBuild, withoutGate, withoutPeerCheck] = buildWithEdits([
+const [nextBuild, tooNewBuild, withoutGate, withoutPeerCheck] = [
   nextRelease(min),
   nextRelease(next),
   [
@@ -54,7 +54,12 @@ const [nextBuild, tooNewBuild, withoutGate, withoutPeerCheck] = buildWithEdits([
     ...nextRelease(min),
     { file: "server/member/feature-version-monitor.ts", line: "maxVersionOf(id) ??", broken: "maxVersion ??" },
   ],
-]).map((top) => ({ program: fileURLToPath(new URL("tools/cli/main.js", top)) })) as [Build, Build, Build, Build];
+].map((edits) => ({ program: fileURLToPath(new URL("tools/cli/main.ts", copyWithEdits(edits))) })) as [
+  Build,
+  Build,
+  Build,
+  Build,
+];
 const held = [`--max-feature-version=${current}`];
 
 const writeNewEntryKind = ({ clientUrl }: MemberSpec) =>

@@ -7,7 +7,7 @@ import { repositoryRoot } from "../../support/paths.ts";
 import { launchNode } from "../../support/process.ts";
 import { eachTarget } from "../harness.ts";
 
-const program = join(repositoryRoot, "dist", "test", "sdk", "connection", "closing-often.js");
+const program = join(repositoryRoot, "test/sdk/connection/closing-often.ts");
 /** The original bug crashed the process within this many rounds in six of six runs. */
 const rounds = 80;
 

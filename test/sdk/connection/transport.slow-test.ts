@@ -86,7 +86,7 @@ eachTarget((world) => {
     const program = `
       const { GrpcInstrumentation } = await import("@opentelemetry/instrumentation-grpc");
       const otel = await import("@opentelemetry/sdk-trace");
-      const { connect } = await import(${JSON.stringify(new URL("../../../sdk/index.js", import.meta.url))});
+      const { connect } = await import(${JSON.stringify(new URL("../../../sdk/index.ts", import.meta.url))});
       const started = [];
       const provider = new otel.TracerProvider({ spanProcessors: [{ onStart: ({ name }) => started.push(name), onEnd() {} }] });
       new GrpcInstrumentation().setTracerProvider(provider);

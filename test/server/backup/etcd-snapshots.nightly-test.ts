@@ -11,7 +11,7 @@ import { textOfName } from "../../../server/core/state/auth/user-role-codec.ts";
 import { rangeEndOf } from "../../../server/core/state/key-range.ts";
 import { decodeKeyValue, type KeyValue } from "../../../server/core/state/mvcc/key-value.ts";
 import type { StateMachine } from "../../../server/core/state/state-machine.ts";
-import { externalPath } from "../../support/external-data.ts";
+import { externalPath, withExternalData } from "../../support/external-data.ts";
 import { startLocalMember } from "../../support/local-member.ts";
 import { tempDir } from "../../support/temp-dir.ts";
 import { fileOf } from "./bbolt/memory-file.ts";
@@ -42,7 +42,7 @@ interface Listing {
   readonly auth_enabled?: boolean;
 }
 
-const samples = externalPath("data/etcd-snapshots");
+const samples = (): string => externalPath("data/etcd-snapshots");
 
 function matches(listed: ListedBytes = "", bytes: Uint8Array): boolean {
   if (typeof listed === "string") return Buffer.from(listed).equals(bytes);
@@ -119,12 +119,12 @@ const listedEnd = (end: string): ListedBytes => (end === "\0" ? { base64: "AA=="
 
 const hashOf = (path: string) => keyValueHashOf(new BboltReader(fileOf(readFileSync(path))));
 
-test("etcd's snapshots and database copies restore to the state that etcd had", async (t) => {
+test("etcd's snapshots and database copies restore to the state that etcd had", withExternalData, async (t) => {
   const dir = tempDir(t);
-  for (const name of readdirSync(samples).filter((file) => file.endsWith(".snap"))) {
-    const listing = JSON.parse(readFileSync(join(samples, name.replace(/snap$/, "json")), "utf8")) as Listing;
+  for (const name of readdirSync(samples()).filter((file) => file.endsWith(".snap"))) {
+    const listing = JSON.parse(readFileSync(join(samples(), name.replace(/snap$/, "json")), "utf8")) as Listing;
     const dataDir = join(dir, name);
-    const { alarmCount } = await restoreInto(dataDir, join(samples, name));
+    const { alarmCount } = await restoreInto(dataDir, join(samples(), name));
     assert.equal(alarmCount, listing.alarms.length);
     const machine = openState(t, dataDir);
     assertState(machine, listing);
@@ -133,17 +133,17 @@ test("etcd's snapshots and database copies restore to the state that etcd had", 
     assertState(machine, listing);
 
     // Exporting the restored store must give an equivalent snapshot.
-    await restoreInto(`${dataDir}-unused`, join(samples, name));
+    await restoreInto(`${dataDir}-unused`, join(samples(), name));
     const own = join(dir, `${name}.own`);
     writeFileSync(own, await exportState(`${dataDir}-unused`));
-    assert.deepEqual(hashOf(own), hashOf(join(samples, name)));
+    assert.deepEqual(hashOf(own), hashOf(join(samples(), name)));
     await restoreInto(`${dataDir}-again`, own);
     assertState(openState(t, `${dataDir}-again`), listing);
 
     if (listing.alarms.length > 0) continue;
     // A database copied from a data directory has no digest, and has free space after its last page.
     const copy = join(dir, `${name}.db`);
-    copyFileSync(join(samples, name), copy);
+    copyFileSync(join(samples(), name), copy);
     truncateSync(copy, readFileSync(copy).length - 32);
     truncateSync(copy, 1024 * 1024);
     await assert.rejects(restoreInto(`${dataDir}-copy`, copy), /missing hash but --skip-hash-check=false/);
@@ -152,23 +152,27 @@ test("etcd's snapshots and database copies restore to the state that etcd had", 
   }
 });
 
-test("users, passwords and permissions from an etcd snapshot are enforced after a restore", async (t) => {
-  const dataDir = tempDir(t);
-  await restoreInto(dataDir, join(samples, "etcd-3.5.30-mixed.snap"));
-  await using member = await startLocalMember(dataDir);
-  const url = member.clientUrls[0] as string;
-  await using stranger = await connect(url);
-  await assert.rejects(stranger.kv.get("a"), /user name is empty/);
-  await using alice = await connect({ endpoints: [url], credentials: { username: "alice", password: "alice-pw" } });
-  assert.equal((await alice.kv.get("a"))?.value, "again");
-  await assert.rejects(alice.kv.get("b"), /permission denied/);
-  const saving = async (client: Client): Promise<number> => {
-    let bytes = 0;
-    for await (const { blob } of client.maintenance.snapshot()) bytes += blob.length;
-    return bytes;
-  };
-  // A snapshot contains all keys, so it requires the root role.
-  await assert.rejects(saving(alice), /permission denied/);
-  await using root = await connect({ endpoints: [url], credentials: { username: "root", password: "root-pw" } });
-  assert((await saving(root)) > 0);
-});
+test(
+  "users, passwords and permissions from an etcd snapshot are enforced after a restore",
+  withExternalData,
+  async (t) => {
+    const dataDir = tempDir(t);
+    await restoreInto(dataDir, join(samples(), "etcd-3.5.30-mixed.snap"));
+    await using member = await startLocalMember(dataDir);
+    const url = member.clientUrls[0] as string;
+    await using stranger = await connect(url);
+    await assert.rejects(stranger.kv.get("a"), /user name is empty/);
+    await using alice = await connect({ endpoints: [url], credentials: { username: "alice", password: "alice-pw" } });
+    assert.equal((await alice.kv.get("a"))?.value, "again");
+    await assert.rejects(alice.kv.get("b"), /permission denied/);
+    const saving = async (client: Client): Promise<number> => {
+      let bytes = 0;
+      for await (const { blob } of client.maintenance.snapshot()) bytes += blob.length;
+      return bytes;
+    };
+    // A snapshot contains all keys, so it requires the root role.
+    await assert.rejects(saving(alice), /permission denied/);
+    await using root = await connect({ endpoints: [url], credentials: { username: "root", password: "root-pw" } });
+    assert((await saving(root)) > 0);
+  },
+);

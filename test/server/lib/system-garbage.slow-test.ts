@@ -4,7 +4,7 @@ import { test } from "node:test";
 import { mustRun } from "../../support/process.ts";
 
 const mebibyte = 1024 * 1024;
-const moduleUrl = new URL("../../../server/lib/system/system-garbage.js", import.meta.url);
+const moduleUrl = new URL("../../../server/lib/system/system-garbage.ts", import.meta.url);
 
 test("the young generation stays in proportion to the budget, also after a thread has started", async () => {
   const script = `

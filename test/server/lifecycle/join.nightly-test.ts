@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
-import type { Logger } from "../../../lib/log/logger.ts";
+import type { StructuredLogger } from "../../../lib/log/logger.ts";
 import { systemClock } from "../../../lib/time/system-clock.ts";
 import { credentialSetting } from "../../../server/core/replica/membership/records.ts";
 import { memberIdOf } from "../../../server/core/state/cluster/member-id.ts";
@@ -58,7 +58,7 @@ class Host {
     const resolved = await resolveConfig(args, { XDG_STATE_HOME: this.stateHome });
     if (resolved.kind === "problems") throw new Error(formatProblems(resolved.problems));
     assert(resolved.kind === "config");
-    const logger: Logger = {
+    const logger: StructuredLogger = {
       log: (_level, message, fields) => {
         this.log += `${message} ${fields?.["reason"] ?? ""} ${fields?.["advice"] ?? ""}\n`;
       },

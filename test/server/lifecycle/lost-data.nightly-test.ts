@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { cpSync, existsSync, readdirSync, readFileSync, renameSync, rmSync, statSync, truncateSync } from "node:fs";
 import { join } from "node:path";
 import { describe, type TestContext, test } from "node:test";
-import type { Logger } from "../../../lib/log/logger.ts";
+import type { StructuredLogger } from "../../../lib/log/logger.ts";
 import { connect } from "../../../sdk/index.ts";
 import { isSegmentName, segmentDataStart } from "../../../server/core/wal/segment.ts";
 import { type OpenMember, startMember } from "../../../server/server.ts";
@@ -62,7 +62,7 @@ class Machine {
     if (this.hasWalFlag) flags.push(`--wal-dir=${this.walDir}`);
     const resolved = await resolveConfig([...flags, "--rejoin-file=none"], {});
     assert(resolved.kind === "config");
-    const logger: Logger = {
+    const logger: StructuredLogger = {
       log: (_level, message, fields) => (this.log += `${message}: ${fields?.["reason"]}: ${fields?.["advice"]}\n`),
       child: () => logger,
     };

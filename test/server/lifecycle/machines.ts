@@ -4,7 +4,7 @@ import { cpSync, existsSync, mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { systemDisk } from "../../../lib/files/system-disk.ts";
-import type { Logger } from "../../../lib/log/logger.ts";
+import type { StructuredLogger } from "../../../lib/log/logger.ts";
 import { credentialSetting } from "../../../server/core/replica/membership/records.ts";
 import { quarantineDamaged } from "../../../server/lifecycle/datadir/quarantine.ts";
 import { startWithRepairs } from "../../../server/lifecycle/restart.ts";
@@ -70,7 +70,7 @@ export class Machine {
     ];
     const resolved = await resolveConfig(flags, {}, this.isInit);
     assert(resolved.kind === "config", JSON.stringify(resolved));
-    const logger: Logger = {
+    const logger: StructuredLogger = {
       log: (level, message, fields = {}) => {
         const values = Object.entries(fields).map(([key, value]) => ` ${key}=${value}`);
         if (level !== "debug") this.log += `${message}${values.join("")}\n`;

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { existsSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
-import { type Logger, silentLogger } from "../../../lib/log/logger.ts";
+import { type StructuredLogger, silentLogger } from "../../../lib/log/logger.ts";
 import { createRandom } from "../../../lib/seeded-random.ts";
 import { connect } from "../../../sdk/index.ts";
 import {
@@ -20,7 +20,7 @@ import { type MemberSpec, memberFlags, planMembers } from "../../support/members
 import { tempDir } from "../../support/temp-dir.ts";
 import { waitFor } from "../../support/wait.ts";
 
-async function start(spec: MemberSpec, logger: Logger, hasInitialFlags = true): Promise<OpenMember> {
+async function start(spec: MemberSpec, logger: StructuredLogger, hasInitialFlags = true): Promise<OpenMember> {
   const flags = [...memberFlags(spec), "--heartbeat-interval=30", "--election-timeout=300", "--rejoin-file=none"];
   const resolved = await resolveConfig(
     flags.filter((flag) => hasInitialFlags || !flag.startsWith("--initial-")),
@@ -31,7 +31,7 @@ async function start(spec: MemberSpec, logger: Logger, hasInitialFlags = true): 
   return (await startMember(resolved.config.member, { logger, onFailed })) as OpenMember;
 }
 
-const loggerTo = (messages: string[]): Logger => ({
+const loggerTo = (messages: string[]): StructuredLogger => ({
   log: (_level, message) => void messages.push(message),
   child: () => loggerTo(messages),
 });

@@ -1,7 +1,7 @@
 // The duplicate-key check against a direct statement of etcd's rule, on random nested txns.
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { createRandom, type Random } from "../../../lib/seeded-random.ts";
+import { createRandom, type SeededRandom } from "../../../lib/seeded-random.ts";
 import type { Operation, TxnOperation } from "../../../server/core/state/command.ts";
 import { type KeyRange, keyRangeOf, rangeIncludes } from "../../../server/core/state/key-range.ts";
 import { hasDuplicateKey } from "../../../server/services/grpc/duplicate-keys.ts";
@@ -28,7 +28,7 @@ function writesOf(operations: readonly Operation[]): { puts: string[]; deletes: 
   return { puts, deletes };
 }
 
-function randomTxn(random: Random, depth: number): TxnOperation {
+function randomTxn(random: SeededRandom, depth: number): TxnOperation {
   const key = (): string => "abcdefgh"[random.below(8)] + ["", "\0", "x"][random.below(3)]!;
   const flags = { wantsPrevious: false, ignoresValue: false, ignoresLease: false };
   const operation = (): Operation => {

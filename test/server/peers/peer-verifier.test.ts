@@ -9,7 +9,7 @@ for (const { name, check } of rules) test(name, check);
 
 test("each mutant of the peer verifier violates one of its rules", async () => {
   for (const [name, build] of mutateEach(peersMutants.map((bug) => bug.name))) {
-    const url = new URL("test/server/peers/peer-verifier-rules.js", build);
+    const url = new URL("test/server/peers/peer-verifier-rules.ts", build);
     const broken: typeof import("./peer-verifier-rules.ts") = await import(url.href);
     const results = await Promise.allSettled(broken.rules.map(({ check }) => check()));
     assert(

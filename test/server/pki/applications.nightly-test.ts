@@ -344,7 +344,7 @@ test("files that are mounted alone are renewed and rendered, and survive a full 
     mount --bind shop.json app/context.json; mount --bind rendered etc/rendered; mount --bind disk/full app/full
     mount -t tmpfs -o mode=755 none /run; install -m 666 rendered /run/foreign
     "$@" app/context.json etc/rendered app/full ${46 * dayMs}; cat disk/full`;
-  const client = fileURLToPath(import.meta.resolve("./mounted-client.js"));
+  const client = fileURLToPath(import.meta.resolve("./mounted-client.ts"));
   const args = ["--mount", "sh", "-c", script, "sh", process.execPath, client];
   const { stdout } = await mustRun("unshare", args, { cwd: cluster.dir });
   assert(storedExpiryMs(path) > before + 45 * dayMs);

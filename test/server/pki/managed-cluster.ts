@@ -10,7 +10,7 @@ import { text } from "node:stream/consumers";
 import { mock } from "node:test";
 import { setImmediate } from "node:timers/promises";
 import { connect } from "node:tls";
-import type { Logger } from "../../../lib/log/logger.ts";
+import type { StructuredLogger } from "../../../lib/log/logger.ts";
 import type { Clock } from "../../../lib/time/clock.ts";
 import { systemClock } from "../../../lib/time/system-clock.ts";
 import { startWithRepairs } from "../../../server/lifecycle/restart.ts";
@@ -63,7 +63,7 @@ export class ManagedCluster implements AsyncDisposable {
     },
   };
 
-  readonly logger: Logger = {
+  readonly logger: StructuredLogger = {
     log: (level, message, fields) => {
       const shown = (_: string, value: unknown) =>
         typeof value === "bigint" || value instanceof Error ? `${value}` : value;

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { silentLogger } from "../../../lib/log/logger.ts";
 import { noMetrics } from "../../../lib/metrics.ts";
-import { createRandom, type Random } from "../../../lib/seeded-random.ts";
+import { createRandom, type SeededRandom } from "../../../lib/seeded-random.ts";
 import { WatchRequest } from "../../../proto/gen/etcdserverpb/rpc.ts";
 import type { Replica } from "../../../server/core/replica/replica.ts";
 import { StateMachine } from "../../../server/core/state/state-machine.ts";
@@ -152,7 +152,7 @@ class Client<Request> {
 }
 
 /** A keepalive stream with a fake replica that responds immediately or on demand. */
-function keepAlives(random: Random, answersAtOnce: () => boolean) {
+function keepAlives(random: SeededRandom, answersAtOnce: () => boolean) {
   const waiting: (() => void)[] = [];
   const replica = {
     lessor: { isPrimary: true, tryRenewSync: () => 60 },
@@ -171,7 +171,7 @@ function keepAlives(random: Random, answersAtOnce: () => boolean) {
 }
 
 /** A watch stream with a fake hub that responds to each create request. */
-function watchers(random: Random) {
+function watchers(random: SeededRandom) {
   const hub = new WatchHub({ currentRevision: 1, compactRevision: -1, readEvents: () => [] } as never, () => undefined);
   const service = createWatchService({
     logger: silentLogger,
@@ -197,13 +197,13 @@ function watchers(random: Random) {
 }
 
 const streams = {
-  "keepalives answered at once": (random: Random) => keepAlives(random, () => true),
-  "keepalives that ask others": (random: Random) => keepAlives(random, () => false),
-  "keepalives of both kinds": (random: Random) => keepAlives(random, () => random.below(3) > 0),
+  "keepalives answered at once": (random: SeededRandom) => keepAlives(random, () => true),
+  "keepalives that ask others": (random: SeededRandom) => keepAlives(random, () => false),
+  "keepalives of both kinds": (random: SeededRandom) => keepAlives(random, () => random.below(3) > 0),
   "watchers that are made": watchers,
 };
 
-const readers: { readonly [name: string]: (random: Random) => number } = {
+const readers: { readonly [name: string]: (random: SeededRandom) => number } = {
   "a client that reads all at once": () => Number.POSITIVE_INFINITY,
   "a client that reads one by one": () => 1,
   "a client that reads by fits and starts": (random) => random.below(3000),

@@ -22,7 +22,7 @@ for (const [kind, count] of [
 
 test("lists are rejected if the send quota is not checked first", async () => {
   const broken: Bench = await import(
-    new URL("test/server/services/range-server.js", mutate(["services/reads-without-room"])).href
+    new URL("test/server/services/range-server.ts", mutate(["services/reads-without-room"])).href
   );
   await assert.rejects(takeSlowly(broken, "large", 6), /too many responses wait/);
 });

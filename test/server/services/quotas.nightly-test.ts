@@ -4,7 +4,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { groupOf, PrefixGroups } from "../../../lib/collections/prefix-groups.ts";
-import type { Logger } from "../../../lib/log/logger.ts";
+import type { StructuredLogger } from "../../../lib/log/logger.ts";
 import { nextTurn } from "../../../lib/time/timers.ts";
 import { Mutex, openSession, Queue } from "../../../recipes/index.ts";
 import { type Client, connect, op, QuorateError, RateLimitError } from "../../../sdk/index.ts";
@@ -22,7 +22,7 @@ const base64 = (text: string): string => Buffer.from(text).toString("base64");
 
 test("quotas and rate limits", async (t) => {
   const logged: string[] = [];
-  const logger: Logger = {
+  const logger: StructuredLogger = {
     log: (_level, message, fields) => void logged.push(`${message} ${JSON.stringify(fields)}`),
     child: () => logger,
   };

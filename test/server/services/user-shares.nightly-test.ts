@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { once } from "node:events";
 import { connect as connectTcp, type Socket } from "node:net";
 import { type TestContext, test } from "node:test";
-import { type Logger, silentLogger } from "../../../lib/log/logger.ts";
+import { type StructuredLogger, silentLogger } from "../../../lib/log/logger.ts";
 import { noMetrics } from "../../../lib/metrics.ts";
 import { systemClock } from "../../../lib/time/system-clock.ts";
 import { connect } from "../../../sdk/index.ts";
@@ -31,7 +31,7 @@ const watchPath = "/etcdserverpb.Watch/Watch";
 
 async function startMember(t: TestContext, budgetBytes = memoryBudgetBytes) {
   const logged: string[] = [];
-  const logger: Logger = {
+  const logger: StructuredLogger = {
     log: (_level, message, fields) => void logged.push(`${message} ${JSON.stringify(fields)}`),
     child: () => logger,
   };

@@ -1,7 +1,7 @@
 // Runs an in-process member under attack. Error logs, unhandled rejections and exits count as failures, and the member
 // must still serve afterwards.
 import assert from "node:assert/strict";
-import type { Logger } from "../../../lib/log/logger.ts";
+import type { StructuredLogger } from "../../../lib/log/logger.ts";
 import { startLocalMember } from "../../support/local-member.ts";
 
 export interface WatchedMember {
@@ -20,7 +20,7 @@ export async function withWatchedMember(
   args: readonly string[] = [],
 ): Promise<void> {
   const faults: string[] = [];
-  const logger: Logger = {
+  const logger: StructuredLogger = {
     log: (level, message, fields) => {
       if (level === "error") faults.push(`${message} ${JSON.stringify(fields)}`);
     },

@@ -4,6 +4,7 @@ import { spawnSync } from "node:child_process";
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
+import { distDir } from "../../support/built.ts";
 import { examplesIn } from "../../support/examples.ts";
 import { repositoryRoot } from "../../support/paths.ts";
 
@@ -28,7 +29,7 @@ test("the test server examples compile, run and let the process exit", () => {
   const examples = examplesIn(source);
   assert(examples.length >= 6, `${examples.length} examples found`);
   // The directory is inside the package, so that the package name resolves to its own exports.
-  const scratch = mkdtempSync(join(repositoryRoot, "dist", "examples-"));
+  const scratch = mkdtempSync(join(distDir, "examples-"));
   try {
     writeFileSync(join(scratch, "examples.ts"), programOf(examples));
     const compilerOptions = { rootDir: repositoryRoot, outDir: join(scratch, "out"), declaration: false, paths: {} };

@@ -89,9 +89,9 @@ test("a streaming handler that returns no iterable fails the call", async () => 
 });
 
 test("a broken invariant in a handler stops the process", () => {
-  const module = (name: string): string => JSON.stringify(new URL(`../../../server/${name}.js`, import.meta.url).href);
-  const support = JSON.stringify(new URL("./support/memory-link.js", import.meta.url).href);
-  const wire = JSON.stringify(new URL("./support/wire.js", import.meta.url).href);
+  const module = (name: string): string => JSON.stringify(new URL(`../../../${name}.ts`, import.meta.url).href);
+  const support = JSON.stringify(new URL("./support/memory-link.ts", import.meta.url).href);
+  const wire = JSON.stringify(new URL("./support/wire.ts", import.meta.url).href);
   const script = `
     import { assert } from ${module("lib/assert")};
     import { MemoryLink } from ${support};

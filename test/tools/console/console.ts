@@ -1,12 +1,10 @@
 // Starts an in-process console for a test.
 
-import { join } from "node:path";
 import type { KeyPair } from "../../../lib/net/system-https.ts";
 import { systemClock } from "../../../lib/time/system-clock.ts";
 import type { TlsSource } from "../../../sdk/for-recipes.ts";
 import { connect } from "../../../sdk/index.ts";
 import { ConsoleServer } from "../../../tools/console/console-server.ts";
-import { repositoryRoot } from "../../support/paths.ts";
 
 export interface TestConsoleOptions {
   readonly endpoints: string | readonly string[];
@@ -38,7 +36,6 @@ export async function startConsole(options: TestConsoleOptions): Promise<Console
     hostNames,
     namespace,
     canWrite,
-    assetsDir: join(repositoryRoot, "dist", "tools", "console", "assets"),
     version: "test",
     clock: systemClock,
     logger: quiet,

@@ -5,6 +5,7 @@ import { createServer, get } from "node:http";
 import type { AddressInfo } from "node:net";
 import { test } from "node:test";
 import { getRequestListener } from "@hono/node-server";
+import "../../support/built.ts";
 import { silentLogger as logger } from "../../../lib/log/logger.ts";
 import { systemClock as clock } from "../../../lib/time/system-clock.ts";
 import { type Client, connect } from "../../../sdk/index.ts";

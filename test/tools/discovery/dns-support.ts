@@ -3,7 +3,7 @@ import { createSocket } from "node:dgram";
 import { once } from "node:events";
 import { connect as connectTcp } from "node:net";
 import { type DecodedPacket, decode, encode, type Packet, RECURSION_DESIRED, type RecordType } from "dns-packet";
-import { type Logger, silentLogger } from "../../../lib/log/logger.ts";
+import { type StructuredLogger, silentLogger } from "../../../lib/log/logger.ts";
 import type { Clock } from "../../../lib/time/clock.ts";
 import { systemClock } from "../../../lib/time/system-clock.ts";
 import type { Client } from "../../../sdk/index.ts";
@@ -23,7 +23,7 @@ export interface TestDns extends AsyncDisposable {
 export interface TestDnsOptions {
   readonly host?: string;
   readonly clock?: Clock;
-  readonly logger?: Logger;
+  readonly logger?: StructuredLogger;
   readonly metrics?: PrometheusMetrics;
   readonly maxUdpPayloadBytes?: number;
   readonly upstreamPort?: number;

@@ -1,7 +1,7 @@
 // Self-preservation needs evidence of an outage, and yields to everything that the registry learns afterwards.
 import assert from "node:assert/strict";
 import { Resolver } from "node:dns/promises";
-import type { Logger } from "../../../lib/log/logger.ts";
+import type { StructuredLogger } from "../../../lib/log/logger.ts";
 import { Registry } from "../../../recipes/index.ts";
 import { connect } from "../../../sdk/index.ts";
 import { pollIntervalMs } from "../../../tools/discovery/other-servers.ts";
@@ -91,7 +91,7 @@ testEachStore("a server that is cut off fails /ready and logs it, but serves the
   await using cut = await connectWithProxy(endpoint);
   await cut.client.kv.put("services/web/a", goValue("10.0.0.1:80"));
   const logged: string[] = [];
-  const logger: Logger = { log: (level, message) => logged.push(`${level} ${message}`), child: () => logger };
+  const logger: StructuredLogger = { log: (level, message) => logged.push(`${level} ${message}`), child: () => logger };
   await using discovery = await startDiscovery(cut.client, { staleAfterMs: 300, logger });
   const statusOf = async (path: string): Promise<number> => (await discovery.get(path)).status;
   await waitFor("it is ready", async () => (await statusOf("/ready")) === 200);

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { connect as connectHttp2 } from "node:http2";
 import { test } from "node:test";
 import { status } from "@grpc/grpc-js";
-import { type LogFields, type Logger, silentLogger } from "../../../lib/log/logger.ts";
+import { type LogFields, type StructuredLogger, silentLogger } from "../../../lib/log/logger.ts";
 import { Registry } from "../../../recipes/index.ts";
 import { connect } from "../../../sdk/index.ts";
 import { discoveryDescriptions } from "../../../server/lib/metrics/metric-descriptions.ts";
@@ -35,7 +35,10 @@ async function start(settings: Partial<XdsServerOptions & RegistryViewOptions> =
   // The tests control the timers, but not the turns in which responses are sent.
   const clock = Object.assign(new VirtualClock(), { nextTurn: (callback: () => void) => void setImmediate(callback) });
   const logged: (LogFields & { message: string })[] = [];
-  const logger: Logger = { log: (_, message, fields) => logged.push({ ...fields, message }), child: () => logger };
+  const logger: StructuredLogger = {
+    log: (_, message, fields) => logged.push({ ...fields, message }),
+    child: () => logger,
+  };
   const view = new RegistryView(client, { prefix: "", losses: { share: 1, keepMs: 0 }, clock, logger, ...settings });
   await view.ready;
   const metrics = new PrometheusMetrics({ hasOwnProcess: false, described: discoveryDescriptions });

@@ -1,6 +1,6 @@
 // Logging and graceful shutdown for long-running server commands: console, registry serve, gateway and grpc-proxy.
 
-import { type Logger, MutableLogLevel } from "../../../lib/log/logger.ts";
+import { MutableLogLevel, type StructuredLogger } from "../../../lib/log/logger.ts";
 import { createSystemLogger } from "../../../lib/log/system-logger.ts";
 import { systemClock } from "../../../lib/time/system-clock.ts";
 import { notifyReady } from "../serve/notify.ts";
@@ -27,7 +27,7 @@ const advice: { readonly [code: string]: string } = {
 /** Starts a service, runs it until SIGTERM or SIGINT, and then exits the process. Logs go to stderr. */
 export async function runService(
   { io }: CommandContext,
-  start: (logger: Logger) => Promise<Service>,
+  start: (logger: StructuredLogger) => Promise<Service>,
   level: "debug" | "info" = "info",
 ): Promise<void> {
   const isTerminal = (io.errors as Partial<NodeJS.WriteStream>).isTTY === true;

@@ -2,7 +2,6 @@
 
 import { X509Certificate } from "node:crypto";
 import { hostname } from "node:os";
-import { fileURLToPath } from "node:url";
 import { parseHost } from "../../../lib/net/foreign-requests.ts";
 import { isLoopbackHost } from "../../../lib/net/loopback.ts";
 import type { KeyPairSource } from "../../../lib/net/system-https.ts";
@@ -18,9 +17,6 @@ import { runService } from "../client/service.ts";
 import { readListenerTls } from "../credentials/listener-tls.ts";
 import { flag } from "../flag.ts";
 import { consoleFlags } from "../sidecar-flags.ts";
-
-/** The build writes the console's static assets here. */
-const assetsDir = fileURLToPath(new URL("../../console/assets", import.meta.url));
 
 export const commands: readonly Command[] = [
   {
@@ -75,7 +71,6 @@ async function run(context: CommandContext): Promise<void> {
       namespace: context.namespace,
       servicePrefix: context.flags.isSet("service-prefix") ? context.flags.string("service-prefix") : undefined,
       canWrite: flags.boolean("write"),
-      assetsDir,
       version: productVersion,
       clock: systemClock,
       logger,

@@ -2,7 +2,7 @@
 
 import { X509Certificate } from "node:crypto";
 import { mkdirSync } from "node:fs";
-import type { Logger } from "../../../lib/log/logger.ts";
+import type { StructuredLogger } from "../../../lib/log/logger.ts";
 import { systemClock } from "../../../lib/time/system-clock.ts";
 import { repeat } from "../../../lib/time/timers.ts";
 import { listEndpoints } from "../../../sdk/connection/address.ts";
@@ -186,7 +186,7 @@ function rejectUnsupportedFlags(flags: FlagValues): void {
  * Members would authenticate every proxied client as the user named by the Common Name of the proxy's certificate. The
  * file can be replaced, so this is checked for every connection.
  */
-async function loadMemberTls(source: TlsSource, flags: FlagValues, logger: Logger): Promise<TlsOptions> {
+async function loadMemberTls(source: TlsSource, flags: FlagValues, logger: StructuredLogger): Promise<TlsOptions> {
   const tls = (await loadTls(source))!;
   if (tls.cert === undefined) return tls;
   const { commonName } = certificateNames(new X509Certificate(tls.cert));
@@ -208,7 +208,7 @@ function clientOptionsOf(flags: FlagValues): Omit<ClientOptions, "endpoints"> {
   };
 }
 
-async function openListenerTls(flags: FlagValues, logger: Logger): Promise<TlsContext | undefined> {
+async function openListenerTls(flags: FlagValues, logger: StructuredLogger): Promise<TlsContext | undefined> {
   const [certFile, keyFile] = [flags.string("cert-file"), flags.string("key-file")];
   if ((certFile === "") !== (keyFile === "")) throw badArguments("--cert-file and --key-file must be set together");
   const [trustedCaFile, crlFile, maxVersion] = ["trusted-ca-file", "client-crl-file", "tls-max-version"].map((name) =>

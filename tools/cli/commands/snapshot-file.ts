@@ -3,7 +3,7 @@
 import { statSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { openForReading } from "../../../lib/files/system-read-file.ts";
-import type { Logger } from "../../../lib/log/logger.ts";
+import type { StructuredLogger } from "../../../lib/log/logger.ts";
 import { shellQuote } from "../../../lib/text/shell-quote.ts";
 import { systemClock } from "../../../lib/time/system-clock.ts";
 import { BboltReader, CorruptFileError } from "../../../server/backup/bbolt/file-reader.ts";
@@ -95,7 +95,7 @@ const restore: Command = {
     const { BackupLocationError } = await import("../../../server/backup/location.ts");
     using stop = onStop();
     const progress = context.progressBar("restoring");
-    const logger: Logger = {
+    const logger: StructuredLogger = {
       log(_level, message) {
         progress.clear();
         context.warn(message);

@@ -1,6 +1,6 @@
 // Obtains the certificate that `cert export` writes: that of a context, renewed if it is due, with the mark for the HTTP APIs.
 import { randomInt, X509Certificate } from "node:crypto";
-import { sleep } from "../../../lib/time/sleep.ts";
+import { sleepUnref } from "../../../lib/time/sleep.ts";
 import { systemClock } from "../../../lib/time/system-clock.ts";
 import { CertificatesDefinition } from "../../../proto/gen/quoratepb/certificate.ts";
 import { expiryMsOf, renewalTtlMsOf } from "../../../proto/renewable-certificate.ts";
@@ -75,7 +75,7 @@ async function requestMark(
       if (code !== "RESOURCE_EXHAUSTED") throw cause;
       if (systemClock.nowMs() >= deadlineMs) throw markFailure(`${(cause as Error).message}; run this command again`);
     }
-    await sleep(systemClock, randomInt(maxRetryDelayMs));
+    await sleepUnref(systemClock, randomInt(maxRetryDelayMs));
   }
 }
 

@@ -4,6 +4,7 @@ import { type ChildProcess, spawn } from "node:child_process";
 import type { Socket } from "node:net";
 import { createInterface } from "node:readline";
 import { fileURLToPath } from "node:url";
+import { scriptBeside } from "../../../lib/process/system-thread.ts";
 import type { PendingTreeId, TreeId } from "./process-tree.ts";
 
 /** A program that the watchdog stops if this process dies. */
@@ -22,7 +23,7 @@ while read -r line; do programs=$line; done
 [ "\${programs:-[]}" = "[]" ] || exec "$0" "$1" "$programs"
 `;
 
-const worker = fileURLToPath(new URL("./watchdog-worker.js", import.meta.url));
+const worker = fileURLToPath(scriptBeside(import.meta.url, "watchdog-worker"));
 
 function detachFromEventLoop(child: ChildProcess): void {
   child.unref();

@@ -2,7 +2,7 @@
 // validated.
 
 import { arch, platform } from "node:process";
-import type { Logger } from "../../../lib/log/logger.ts";
+import type { StructuredLogger } from "../../../lib/log/logger.ts";
 import { MutableLogLevel } from "../../../lib/log/logger.ts";
 import type { LogFormat } from "../../../lib/log/system-logger.ts";
 import { createSystemLogger } from "../../../lib/log/system-logger.ts";
@@ -153,7 +153,7 @@ async function runMember(config: ServeConfig): Promise<number | undefined> {
 }
 
 /** Returns the member configuration, after running peer discovery if it is configured. */
-async function withCluster({ member, discovery }: ServeConfig, logger: Logger): Promise<MemberConfig> {
+async function withCluster({ member, discovery }: ServeConfig, logger: StructuredLogger): Promise<MemberConfig> {
   if (discovery === undefined) return member;
   // Imported lazily, because discovery depends on the SDK.
   const { discover } = await import("./peer-discovery/discover.ts");
@@ -221,7 +221,7 @@ function settingsOf(member: MemberConfig): { readonly [flag: string]: unknown } 
 }
 
 interface LogTarget {
-  readonly logger: Logger;
+  readonly logger: StructuredLogger;
   readonly format: LogFormat;
   readonly write: WriteLine;
 }

@@ -2,7 +2,8 @@
 
 import { type ChildProcess, fork } from "node:child_process";
 import { fileURLToPath } from "node:url";
-import type { Logger } from "../../../lib/log/logger.ts";
+import type { StructuredLogger } from "../../../lib/log/logger.ts";
+import { scriptBeside } from "../../../lib/process/system-thread.ts";
 import { type Backoff, backoffMs } from "../../../lib/time/backoff.ts";
 import type { Clock, Timer } from "../../../lib/time/clock.ts";
 import type { MemberConfig } from "../../../server/config.ts";
@@ -12,7 +13,7 @@ import { withoutCredentials } from "../process/credentials.ts";
 import type { Sidecar } from "./resolve-sidecars.ts";
 
 const commandOf = { console: ["console"], registry: ["registry", "serve"] } as const;
-const program = fileURLToPath(new URL("./sidecar-worker.js", import.meta.url));
+const program = fileURLToPath(scriptBeside(import.meta.url, "sidecar-worker"));
 const restartBackoff: Backoff = { initialMs: 1_000, maxMs: 60_000 };
 /** A sidecar that ran for this long resets its restart backoff. */
 const stableAfterMs = 60_000;
@@ -23,7 +24,7 @@ export function startSidecars(
   clientUrls: readonly string[],
   config: MemberConfig,
   clock: Clock,
-  logger: Logger,
+  logger: StructuredLogger,
 ): SidecarProcess[] {
   return sidecars.map(
     (sidecar) => new SidecarProcess(sidecar, connectionFlags(sidecar, clientUrls[0] ?? "", config), clock, logger),
@@ -61,7 +62,7 @@ export class SidecarProcess {
   readonly #sidecar: Sidecar;
   readonly #connection: readonly string[];
   readonly #clock: Clock;
-  readonly #logger: Logger;
+  readonly #logger: StructuredLogger;
   /** Undefined while the sidecar waits for its restart. */
   #child: ChildProcess | undefined;
   #startedMs = 0;
@@ -69,7 +70,7 @@ export class SidecarProcess {
   #timer: Timer | undefined;
   #isClosing = false;
 
-  constructor(sidecar: Sidecar, connection: readonly string[], clock: Clock, logger: Logger) {
+  constructor(sidecar: Sidecar, connection: readonly string[], clock: Clock, logger: StructuredLogger) {
     this.#sidecar = sidecar;
     this.#connection = connection;
     this.#clock = clock;

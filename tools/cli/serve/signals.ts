@@ -2,7 +2,7 @@
 // immediately. The process then re-raises the signal, so its parent sees status 143 or 130. PID 1 cannot be killed by
 // its own signals and exits with 0.
 import { isatty } from "node:tty";
-import type { Logger, MutableLogLevel } from "../../../lib/log/logger.ts";
+import type { MutableLogLevel, StructuredLogger } from "../../../lib/log/logger.ts";
 import { reopenLogFiles } from "../../../lib/log/system-log-file.ts";
 import { systemClock } from "../../../lib/time/system-clock.ts";
 
@@ -49,7 +49,7 @@ export function reopenLogsOnSignal(log: (message: string) => void): void {
 }
 
 /** Makes SIGUSR2 toggle between debug logging and the configured level. */
-export function switchLevelOnSignal(logLevel: MutableLogLevel, logger: Logger): void {
+export function switchLevelOnSignal(logLevel: MutableLogLevel, logger: StructuredLogger): void {
   const usual = logLevel.level;
   process.on("SIGUSR2", () => {
     logLevel.set(logLevel.level === "debug" ? usual : "debug");

@@ -3,7 +3,7 @@
 import { z } from "zod";
 import { fieldsOf } from "../../../lib/text/json-fields.ts";
 import type { Clock } from "../../../lib/time/clock.ts";
-import { sleep } from "../../../lib/time/sleep.ts";
+import { sleepUnref } from "../../../lib/time/sleep.ts";
 import type { LeasedInstance, ServiceEndpoint } from "../../../recipes/for-tools.ts";
 import { formatLeaseId, isDenied } from "../../../sdk/for-recipes.ts";
 import type { Client } from "../../../sdk/index.ts";
@@ -139,7 +139,7 @@ async function* streamServiceList(
     for (const name of line.gone) shown.delete(name);
     yield line;
     // Changes that arrive during the delay are batched into the next update.
-    await sleep(clock, minUpdateIntervalMs, signal);
+    await sleepUnref(clock, minUpdateIntervalMs, signal);
   }
 }
 
@@ -147,7 +147,7 @@ async function* streamServiceList(
 async function waitForChange(changes: ChangeSet, name: string, timeoutMs: number, options: WaitOptions): Promise<void> {
   const { clock, signal } = options;
   const endMs = clock.nowMs() + timeoutMs;
-  await sleep(clock, minUpdateIntervalMs, signal);
+  await sleepUnref(clock, minUpdateIntervalMs, signal);
   while (!signal.aborted && clock.nowMs() < endMs) {
     if ((await changes.next(clock, endMs - clock.nowMs(), signal)).has(name)) return;
   }

@@ -1,9 +1,9 @@
 // Polls member status and metrics at a fixed interval, regardless of how many browsers are connected. Polling starts
 // with the first request and continues for a while after the last one, so a reopened page has recent history.
 
-import type { Logger } from "../../../lib/log/logger.ts";
+import type { StructuredLogger } from "../../../lib/log/logger.ts";
 import type { Clock } from "../../../lib/time/clock.ts";
-import { sleep } from "../../../lib/time/sleep.ts";
+import { sleepUnref } from "../../../lib/time/sleep.ts";
 import type { TlsSource } from "../../../sdk/for-recipes.ts";
 import { type Client, QuorateError } from "../../../sdk/index.ts";
 import type { MemberReport } from "../../diagnostics/index.ts";
@@ -24,7 +24,7 @@ export interface HealthMonitorOptions {
   readonly clock: Clock;
   /** TLS settings for scraping the members' metrics endpoints. */
   readonly tls: TlsSource | undefined;
-  readonly logger: Logger;
+  readonly logger: StructuredLogger;
   readonly intervals?: Partial<HealthIntervals> | undefined;
 }
 
@@ -61,7 +61,7 @@ interface Run {
 export class HealthMonitor {
   readonly #clock: Clock;
   readonly #tls: TlsSource | undefined;
-  readonly #logger: Logger;
+  readonly #logger: StructuredLogger;
   readonly #intervals: HealthIntervals;
   readonly #abort = new AbortController();
   #members: MemberClients | undefined;
@@ -133,10 +133,10 @@ export class HealthMonitor {
     const { secondPollDelayMs, intervalMs, retentionMs } = this.#intervals;
     try {
       await firstPoll;
-      await sleep(this.#clock, secondPollDelayMs, signal);
+      await sleepUnref(this.#clock, secondPollDelayMs, signal);
       while (!signal.aborted && this.#clock.nowMs() - this.#requestedAtMs < retentionMs) {
         if (this.#canPoll()) await this.#poll(record);
-        await sleep(this.#clock, intervalMs, signal);
+        await sleepUnref(this.#clock, intervalMs, signal);
       }
     } catch (error) {
       // Cluster failures are part of the report and do not throw; local errors such as unreadable certificates do. The

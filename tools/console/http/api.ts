@@ -10,7 +10,7 @@ import { stream } from "hono/streaming";
 import type { ContentfulStatusCode } from "hono/utils/http-status";
 import type { StreamingApi } from "hono/utils/stream";
 import { z } from "zod";
-import type { Logger } from "../../../lib/log/logger.ts";
+import type { StructuredLogger } from "../../../lib/log/logger.ts";
 import { unmapped } from "../../../lib/net/system-dual-stack.ts";
 import { parseLimitedJson } from "../../../lib/text/json-fields.ts";
 import type { Clock } from "../../../lib/time/clock.ts";
@@ -32,7 +32,7 @@ export interface ConsoleApiOptions extends Omit<SessionState, "isLoginRequired" 
   /** Whether the console serves HTTPS. Sets the cookie's `Secure` attribute. */
   readonly isSecure: boolean;
   readonly clock: Clock;
-  readonly logger: Logger;
+  readonly logger: StructuredLogger;
 }
 
 interface Env {

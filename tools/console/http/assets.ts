@@ -1,6 +1,8 @@
 // Serves the built UI from memory, with precompressed Brotli variants.
-import { readdirSync, readFileSync } from "node:fs";
+
+import { existsSync, readdirSync, readFileSync } from "node:fs";
 import { extname, join } from "node:path";
+import { fileURLToPath } from "node:url";
 import type { Context } from "hono";
 
 const types: { readonly [extension: string]: string } = {
@@ -17,11 +19,16 @@ interface Asset {
 }
 
 const indexFile = "index.html";
+const isSource = import.meta.url.endsWith(".ts");
+/** Where the build writes the assets. */
+const dir = fileURLToPath(new URL(isSource ? "../../../dist/tools/console/assets" : "../assets", import.meta.url));
 
 export class Assets {
   readonly #assets = new Map<string, Asset>();
 
-  constructor(dir: string) {
+  constructor() {
+    // The API runs from the source without a build.
+    if (isSource && !existsSync(dir)) return;
     const names = readdirSync(dir);
     for (const name of names) {
       const type = types[extname(name)];
@@ -35,6 +42,7 @@ export class Assets {
 
   /** Serves the asset with this name. Any other path is a client-side route and gets `index.html`. */
   serve(c: Context, name: string): Response {
+    if (this.#assets.size === 0) return c.text("failed to load the console: it is not built; run npm run build\n", 503);
     const isKnown = this.#assets.has(name) && name !== indexFile;
     // Assets are all at the top level. Deeper paths contain service or lock names, which may end in a file extension.
     if (!isKnown && !name.includes("/") && extname(name) in types) return c.body(null, 404);

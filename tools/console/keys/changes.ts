@@ -2,7 +2,7 @@
 
 import { type ByteString, byteStringFrom } from "../../../lib/bytes/byte-string.ts";
 import type { Clock } from "../../../lib/time/clock.ts";
-import { sleep } from "../../../lib/time/sleep.ts";
+import { sleepUnref } from "../../../lib/time/sleep.ts";
 import { bytesCodec, type Client, type Watch, type WatchEvent } from "../../../sdk/index.ts";
 import { storedValue } from "../../diagnostics/index.ts";
 import type { KeyChange, WatchUpdate } from "../shared/keys.ts";
@@ -33,7 +33,7 @@ export async function* watchChanges(
     const update = { ...buffer.take(), isLive: watch.staleForMs() === 0 };
     if (update.changes.length > 0 || update.isLive !== wasLive) yield update;
     wasLive = update.isLive;
-    await sleep(clock, pauseMs, signal);
+    await sleepUnref(clock, pauseMs, signal);
   }
   await collected;
 }

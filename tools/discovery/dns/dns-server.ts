@@ -4,7 +4,7 @@ import type { Socket as UdpSocket } from "node:dgram";
 import { lookup } from "node:dns/promises";
 import { once } from "node:events";
 import { type AddressInfo, createServer, type Server, type Socket } from "node:net";
-import type { Logger } from "../../../lib/log/logger.ts";
+import type { StructuredLogger } from "../../../lib/log/logger.ts";
 import type { Metrics } from "../../../lib/metrics.ts";
 import { bindHostOf } from "../../../lib/net/system-dual-stack.ts";
 import type { Clock } from "../../../lib/time/clock.ts";
@@ -19,7 +19,7 @@ export interface DnsServerOptions {
   readonly responder: Responder;
   readonly metrics: Metrics;
   readonly clock: Clock;
-  readonly logger: Logger;
+  readonly logger: StructuredLogger;
 }
 
 const maxConnections = 1_000;

@@ -2,7 +2,7 @@
 // one for each rotation of the records, until the zone's data changes.
 import { isIPv6 } from "node:net";
 import { type ByteString, byteStringFrom } from "../../../lib/bytes/byte-string.ts";
-import type { Logger } from "../../../lib/log/logger.ts";
+import type { StructuredLogger } from "../../../lib/log/logger.ts";
 import {
   bytesOf,
   clearAuthoritative,
@@ -27,7 +27,7 @@ export interface ResponderOptions {
   readonly maxUdpPayloadBytes?: number | undefined;
   /** While this returns true, queries for the names in the zones fail, so that resolvers ask another server. */
   readonly isSuperseded?: () => boolean;
-  readonly logger?: Logger;
+  readonly logger?: StructuredLogger;
 }
 
 /** Larger datagrams risk IP fragmentation, and fragments are often dropped. */

@@ -2,7 +2,7 @@
 // `/skydns/org/example/b/a`, with values such as
 //   { "host": "10.0.0.7", "port": 8080, "priority": 10, "weight": 100, "text": "hello", "ttl": 60, "mail": false }
 import { isIP, isIPv6 } from "node:net";
-import type { Logger } from "../../../lib/log/logger.ts";
+import type { StructuredLogger } from "../../../lib/log/logger.ts";
 import { parseFields } from "../../../lib/text/json-fields.ts";
 import type { Clock, Timer } from "../../../lib/time/clock.ts";
 import { AuthError, bytesCodec, type Client, type Collection } from "../../../sdk/index.ts";
@@ -29,7 +29,7 @@ export interface SkyDnsOptions {
   /** TTL of leased records and of negative responses. */
   readonly ttlSeconds: number;
   readonly clock: Clock;
-  readonly logger: Logger;
+  readonly logger: StructuredLogger;
 }
 
 interface Entry {

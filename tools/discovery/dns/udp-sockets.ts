@@ -4,7 +4,7 @@ import { createSocket, type Socket } from "node:dgram";
 import { once } from "node:events";
 import { isIPv6 } from "node:net";
 import { networkInterfaces } from "node:os";
-import type { Logger } from "../../../lib/log/logger.ts";
+import type { StructuredLogger } from "../../../lib/log/logger.ts";
 import { isWildcardHost } from "../../../lib/net/system-dual-stack.ts";
 import type { Clock, Timer } from "../../../lib/time/clock.ts";
 import { repeat } from "../../../lib/time/timers.ts";
@@ -16,7 +16,7 @@ export interface UdpSocketsOptions {
   /** Called with each socket before it receives anything. */
   readonly onSocket: (socket: Socket) => void;
   readonly clock: Clock;
-  readonly logger: Logger;
+  readonly logger: StructuredLogger;
 }
 
 const receiveBufferBytes = 4 * 1024 * 1024;

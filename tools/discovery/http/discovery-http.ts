@@ -4,7 +4,7 @@ import { randomInt } from "node:crypto";
 import { setMaxListeners } from "node:events";
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from "node:http";
 import { type AddressInfo, isIPv6, type Socket } from "node:net";
-import type { Logger } from "../../../lib/log/logger.ts";
+import type { StructuredLogger } from "../../../lib/log/logger.ts";
 import {
   type AllowedSites,
   checkedRequestOf,
@@ -52,7 +52,7 @@ export interface DiscoveryHttpOptions extends HttpOptions {
   readonly datacenter: string;
   readonly metrics: MetricsPage;
   readonly clock: Clock;
-  readonly logger: Logger;
+  readonly logger: StructuredLogger;
   /** Maximum number of concurrent blocking queries. Default: 10,000. */
   readonly maxHeld?: number;
 }
@@ -75,7 +75,7 @@ export class DiscoveryHttp {
   readonly #consul: ConsulApi;
   readonly #metrics: MetricsPage;
   readonly #clock: Clock;
-  readonly #logger: Logger;
+  readonly #logger: StructuredLogger;
   readonly #allowedSites: AllowedSites;
   readonly #pipelining = new PipeliningLimit();
   #isClosing = false;

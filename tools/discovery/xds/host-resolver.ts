@@ -1,7 +1,7 @@
 // Resolves the instances that are registered by host name, because xDS clients accept only IP addresses.
 import { lookup } from "node:dns/promises";
 import { isIP } from "node:net";
-import type { Logger } from "../../../lib/log/logger.ts";
+import type { StructuredLogger } from "../../../lib/log/logger.ts";
 import { canonicalAddress } from "./selection.ts";
 
 /** Returns the IP addresses of a host name. */
@@ -11,7 +11,7 @@ export const systemLookup: Lookup = async (host) => (await lookup(host, { all: t
 
 export class HostResolver {
   readonly #lookup: Lookup;
-  readonly #logger: Logger;
+  readonly #logger: StructuredLogger;
   readonly #onChange: (host: string) => void;
   /** The result for each host whose first lookup has ended. It is `undefined` if there is no address. */
   readonly #addresses = new Map<string, string | undefined>();
@@ -23,7 +23,7 @@ export class HostResolver {
   readonly #running = new Set<Set<string>>();
 
   /** @param onChange Called when the first lookup of a host ends, and when its address changes. */
-  constructor(lookup: Lookup, logger: Logger, onChange: (host: string) => void) {
+  constructor(lookup: Lookup, logger: StructuredLogger, onChange: (host: string) => void) {
     this.#lookup = lookup;
     this.#logger = logger;
     this.#onChange = onChange;

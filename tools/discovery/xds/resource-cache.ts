@@ -3,7 +3,7 @@
 import { isIP } from "node:net";
 import { isDeepStrictEqual } from "node:util";
 import { TenantQueue } from "../../../lib/collections/tenant-queue.ts";
-import type { Logger } from "../../../lib/log/logger.ts";
+import type { StructuredLogger } from "../../../lib/log/logger.ts";
 import type { Clock, Timer } from "../../../lib/time/clock.ts";
 import { repeat } from "../../../lib/time/timers.ts";
 import type { EnvoySettings } from "../../../recipes/for-tools.ts";
@@ -60,7 +60,7 @@ export interface ResourceCacheOptions {
   readonly view: RegistryView;
   readonly lookup: Lookup;
   readonly clock: Clock;
-  readonly logger: Logger;
+  readonly logger: StructuredLogger;
 }
 
 /** The name that stands for all clusters, which Envoy requests. */
@@ -86,7 +86,7 @@ const sizeOf = ({ bytes, key, parts }: Entry): number =>
 export class ResourceCache {
   readonly #view: RegistryView;
   readonly #clock: Clock;
-  readonly #logger: Logger;
+  readonly #logger: StructuredLogger;
   readonly #hosts: HostResolver;
   readonly #unsubscribe: () => void;
   readonly #entries = new Map<string, Entry>();

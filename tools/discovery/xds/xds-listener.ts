@@ -4,7 +4,7 @@ import { once } from "node:events";
 import { type AddressInfo, createServer, type Socket } from "node:net";
 import { type ConnectionInjector, type Server, ServerCredentials } from "@grpc/grpc-js";
 import { EvictionQueue } from "../../../lib/collections/eviction-queue.ts";
-import type { Logger } from "../../../lib/log/logger.ts";
+import type { StructuredLogger } from "../../../lib/log/logger.ts";
 import { bindHostOf } from "../../../lib/net/system-dual-stack.ts";
 import type { KeyPair, KeyPairSource } from "../../../lib/net/system-https.ts";
 import type { Clock, Timer } from "../../../lib/time/clock.ts";
@@ -21,7 +21,7 @@ export interface XdsListenerOptions {
   readonly onConnectionLimit: (peer: string) => void;
   readonly admit: () => Admission;
   readonly clock: Clock;
-  readonly logger: Logger;
+  readonly logger: StructuredLogger;
 }
 
 /** gRPC tries its next address after 250 ms and uses the first that responds, so a delayed server is its last resort. */

@@ -2,7 +2,7 @@
 import { Server, type ServerDuplexStream } from "@grpc/grpc-js";
 import { ServerError, Status } from "nice-grpc";
 import { raceAbort } from "../../../lib/async/abort.ts";
-import type { LogFields, Logger } from "../../../lib/log/logger.ts";
+import type { LogFields, StructuredLogger } from "../../../lib/log/logger.ts";
 import type { Metrics } from "../../../lib/metrics.ts";
 import { unmapped } from "../../../lib/net/system-dual-stack.ts";
 import type { KeyPairSource } from "../../../lib/net/system-https.ts";
@@ -26,7 +26,7 @@ export interface XdsServerOptions extends XdsOptions {
   readonly view: RegistryView;
   readonly metrics: Metrics;
   readonly clock: Clock;
-  readonly logger: Logger;
+  readonly logger: StructuredLogger;
   /** Default: 10,000. */
   readonly maxStreams?: number;
   /** Default: {@link defaultMaxConnections}. */
@@ -73,7 +73,7 @@ const defaultMaxConnections = (): number => Math.min(11_000, Math.floor(maxDescr
 
 export class XdsServer {
   readonly #options: XdsServerOptions;
-  readonly #logger: Logger;
+  readonly #logger: StructuredLogger;
   readonly #grpc = new Server(channelOptions);
   readonly #listener: XdsListener;
   readonly #cache: ResourceCache;

@@ -2,9 +2,9 @@
 // and MemberList returns the registered proxies. As in etcd, the keys are inside the proxy's namespace, so a client that
 // follows the list reaches only proxies that serve the same keys.
 import { hostname } from "node:os";
-import type { Logger } from "../../../lib/log/logger.ts";
+import type { StructuredLogger } from "../../../lib/log/logger.ts";
 import type { Clock } from "../../../lib/time/clock.ts";
-import { sleep } from "../../../lib/time/sleep.ts";
+import { sleepUnref } from "../../../lib/time/sleep.ts";
 import { ClusterDefinition, Member, MemberListResponse } from "../../../proto/gen/etcdserverpb/rpc.ts";
 import type { Client } from "../../../sdk/index.ts";
 
@@ -17,7 +17,7 @@ export interface RegistrationOptions {
   /** The advertised client address of this proxy. */
   readonly address: string;
   readonly clock: Clock;
-  readonly logger: Logger;
+  readonly logger: StructuredLogger;
 }
 
 const retryMs = 1_000;
@@ -39,7 +39,7 @@ export async function register(options: RegistrationOptions, signal: AbortSignal
       if (signal.aborted) return;
       logger.log("warn", "failed to register the proxy", { addr: address, error: (error as Error).message });
     }
-    await sleep(clock, retryMs, signal);
+    await sleepUnref(clock, retryMs, signal);
   }
 }
 

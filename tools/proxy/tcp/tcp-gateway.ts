@@ -2,7 +2,7 @@
 
 import { once } from "node:events";
 import { connect, createServer, type Server, type Socket } from "node:net";
-import type { Logger } from "../../../lib/log/logger.ts";
+import type { StructuredLogger } from "../../../lib/log/logger.ts";
 import { withLookupHints } from "../../../lib/net/own-address.ts";
 import { bindHostOf } from "../../../lib/net/system-dual-stack.ts";
 import { type Link, linkSockets, resetConnection } from "../../../lib/net/system-link.ts";
@@ -22,7 +22,7 @@ export interface TcpGatewayOptions {
   /** Connect timeout for one member, after which the next is tried. */
   readonly connectTimeoutMs: number;
   readonly maxConnections: number;
-  readonly logger: Logger;
+  readonly logger: StructuredLogger;
   readonly clock: Clock;
 }
 
@@ -33,7 +33,7 @@ const drainIdleMs = 200;
 
 export class TcpGateway implements AsyncDisposable {
   readonly #options: TcpGatewayOptions;
-  readonly #logger: Logger;
+  readonly #logger: StructuredLogger;
   readonly #server: Server;
   readonly #remotes: RemoteList;
   readonly #links = new Set<Link>();

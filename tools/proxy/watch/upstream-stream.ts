@@ -1,7 +1,7 @@
 // One upstream watch stream, for watches with the same credentials. After a failure, it reconnects to any member and
 // resumes each watch from its position.
 
-import type { Logger } from "../../../lib/log/logger.ts";
+import type { StructuredLogger } from "../../../lib/log/logger.ts";
 import { backoffMs } from "../../../lib/time/backoff.ts";
 import type { Clock, Timer } from "../../../lib/time/clock.ts";
 import { type WatchCreateRequest, WatchRequest } from "../../../proto/gen/etcdserverpb/rpc.ts";
@@ -20,7 +20,7 @@ export interface UpstreamStreamOptions {
   readonly upstream: Upstream;
   readonly metadata: Metadata;
   readonly clock: Clock;
-  readonly logger: Logger;
+  readonly logger: StructuredLogger;
   /** Transforms each encoded event, to remove the namespace. */
   readonly rewrite?: (event: Uint8Array) => Uint8Array;
   /** Called when no member has been usable for `downMs`, to notify clients that require a leader. */

@@ -1,6 +1,6 @@
 // The proxy's Watch service. Watches are coalesced only among clients with the same credentials.
 
-import type { Logger } from "../../../lib/log/logger.ts";
+import type { StructuredLogger } from "../../../lib/log/logger.ts";
 import { MemoryBudget } from "../../../lib/memory-budget.ts";
 import type { Metrics } from "../../../lib/metrics.ts";
 import type { Clock } from "../../../lib/time/clock.ts";
@@ -18,7 +18,7 @@ export interface WatchServiceOptions {
   readonly upstream: Upstream;
   readonly namespace: Namespace | undefined;
   readonly clock: Clock;
-  readonly logger: Logger;
+  readonly logger: StructuredLogger;
   readonly metrics: Metrics;
   /** The queued messages of all streams. */
   readonly queuePool: MemoryBudget;

@@ -1,7 +1,7 @@
 // Auto-compaction of the key history by age or by revision count, on etcd's schedule. Only the leader compacts, but
 // every member samples revisions and saves the samples, so that a new leader or a restarted member can continue.
 
-import type { Logger } from "../../../../lib/log/logger.ts";
+import type { StructuredLogger } from "../../../../lib/log/logger.ts";
 import type { Metrics } from "../../../../lib/metrics.ts";
 import type { Clock, Timer } from "../../../../lib/time/clock.ts";
 
@@ -29,7 +29,7 @@ export interface CompactorState {
 export interface AutoCompactorOptions {
   readonly settings: AutoCompaction;
   readonly clock: Clock;
-  readonly logger: Logger;
+  readonly logger: StructuredLogger;
   readonly metrics: Metrics;
   readonly isLeader: () => boolean;
   readonly currentRevision: () => number;

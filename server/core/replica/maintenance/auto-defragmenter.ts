@@ -1,18 +1,18 @@
 // Defragments this member's store when much of its file has stayed unused, one member at a time and never on a leader
 // that has followers. See "Automatic defragmentation" in DESIGN.md.
 
-import type { Logger } from "../../../../lib/log/logger.ts";
-import type { Random } from "../../../../lib/seeded-random.ts";
+import type { StructuredLogger } from "../../../../lib/log/logger.ts";
+import type { SeededRandom } from "../../../../lib/seeded-random.ts";
 import type { Clock } from "../../../../lib/time/clock.ts";
-import { sleep } from "../../../../lib/time/sleep.ts";
+import { sleepUnref } from "../../../../lib/time/sleep.ts";
 import type { Backend } from "../../storage/backend.ts";
 import { ReplicaError } from "../errors.ts";
 
 export interface AutoDefragmenterOptions {
   readonly backend: Pick<Backend, "sizeBytes">;
   readonly clock: Clock;
-  readonly random: Random;
-  readonly logger: Logger;
+  readonly random: SeededRandom;
+  readonly logger: StructuredLogger;
   /** Returns the free bytes on the data volume. */
   readonly freeBytes: () => number;
   /** Whether this member is the leader and there are other voters. */
@@ -61,7 +61,7 @@ export class AutoDefragmenter {
     const { signal } = this.#closed;
     for (;;) {
       // Two members that probe each other at the same time both back off, so the interval is randomized.
-      await sleep(clock, checkIntervalMs / 2 + random.below(checkIntervalMs), signal);
+      await sleepUnref(clock, checkIntervalMs / 2 + random.below(checkIntervalMs), signal);
       if (signal.aborted) return;
       // Announcing before probing ensures that of two concurrent members, at least one sees the other.
       if (this.#isDue()) await whileUnavailable(() => this.#attempt());
@@ -99,7 +99,7 @@ export class AutoDefragmenter {
     const abort = new AbortController();
     const watch = async (): Promise<void> => {
       while (!abort.signal.aborted && !needsFlush() && !hasFollowers())
-        await sleep(clock, abortCheckIntervalMs, abort.signal);
+        await sleepUnref(clock, abortCheckIntervalMs, abort.signal);
       abort.abort();
     };
     try {

@@ -1,16 +1,16 @@
 // Disarms the CORRUPT alarm on the leader once all voters pass the examination that precedes a repair. A scrub alone is
 // not enough, because members may differ although every checksum is valid.
 
-import type { Logger } from "../../../../lib/log/logger.ts";
+import type { StructuredLogger } from "../../../../lib/log/logger.ts";
 import type { Clock } from "../../../../lib/time/clock.ts";
-import { sleep } from "../../../../lib/time/sleep.ts";
+import { sleepUnref } from "../../../../lib/time/sleep.ts";
 import type { RoleState } from "../../raft/types.ts";
 import type { StateMachine } from "../../state/state-machine.ts";
 
 export interface CorruptAlarmOptions {
   readonly machine: Pick<StateMachine, "alarms" | "members">;
   readonly clock: Clock;
-  readonly logger: Logger;
+  readonly logger: StructuredLogger;
   readonly signal: AbortSignal;
   readonly roleState: () => RoleState;
   readonly isReachable: (id: bigint) => boolean;
@@ -37,14 +37,14 @@ export class CorruptAlarm {
     this.#isWatching = true;
     let backoffMs: number = delay.minMs;
     while (!signal.aborted && machine.alarms.isRaised("corrupt")) {
-      await sleep(clock, backoffMs, signal);
+      await sleepUnref(clock, backoffMs, signal);
       if (signal.aborted || roleState().role !== "leader" || !machine.alarms.isRaised("corrupt")) continue;
       const startedMs = clock.nowMs();
       await this.#disarmIfHealthy().catch(({ message }: Error) => {
         if (!signal.aborted) logger.log("warn", "failed to disarm the CORRUPT alarm; retrying", { error: message });
       });
       backoffMs = Math.min(2 * backoffMs, delay.maxBackoffMs);
-      await sleep(clock, delay.timesDuration * (clock.nowMs() - startedMs), signal);
+      await sleepUnref(clock, delay.timesDuration * (clock.nowMs() - startedMs), signal);
     }
     this.#isWatching = false;
   }

@@ -7,9 +7,9 @@
 // A member that a majority of the same build outvotes stops. Any other mismatch raises the CORRUPT alarm, which blocks
 // writes until it is disarmed (corrupt-alarm.ts). Members that do not respond are logged as not checked.
 
-import type { LogFields, Logger } from "../../../../lib/log/logger.ts";
+import type { LogFields, StructuredLogger } from "../../../../lib/log/logger.ts";
 import type { Clock } from "../../../../lib/time/clock.ts";
-import { sleep } from "../../../../lib/time/sleep.ts";
+import { sleepUnref } from "../../../../lib/time/sleep.ts";
 import { StateError } from "../../state/errors.ts";
 import type { MvccStore } from "../../state/mvcc/mvcc-store.ts";
 import type { OutcomeHashes } from "../../state/outcome-hashes.ts";
@@ -26,7 +26,7 @@ export interface CorruptionChecksOptions {
   readonly outcomes: OutcomeHashes;
   readonly transport: Pick<Transport, "call" | "buildOf">;
   readonly clock: Clock;
-  readonly logger: Logger;
+  readonly logger: StructuredLogger;
   /** Returns the IDs of the other members. */
   readonly others: () => readonly bigint[];
   /** Returns the IDs of the learners. */
@@ -120,7 +120,7 @@ export class CorruptionChecks {
   async #repeat(firstMs: number, intervalMs: number, check: () => Promise<void>): Promise<void> {
     const { clock, logger } = this.#options;
     const { signal } = this.#closed;
-    for (await sleep(clock, firstMs, signal); !signal.aborted; await sleep(clock, intervalMs, signal)) {
+    for (await sleepUnref(clock, firstMs, signal); !signal.aborted; await sleepUnref(clock, intervalMs, signal)) {
       await check().catch((error: unknown) => {
         if (!signal.aborted) logger.log("warn", "failed to run the corruption check", { error: String(error) });
       });
@@ -249,7 +249,7 @@ export class CorruptionChecks {
   }
 
   async #pause(): Promise<void> {
-    await sleep(this.#options.clock, pollMs, this.#closed.signal);
+    await sleepUnref(this.#options.clock, pollMs, this.#closed.signal);
     if (this.#closed.signal.aborted) throw new ReplicaError("stopped");
   }
 

@@ -1,9 +1,9 @@
 // Decides what a running member does when it learns that its data is corrupt.
 
 import { CorruptFileError } from "../../../../lib/files/checked-json.ts";
-import type { Logger } from "../../../../lib/log/logger.ts";
+import type { StructuredLogger } from "../../../../lib/log/logger.ts";
 import type { Clock } from "../../../../lib/time/clock.ts";
-import { sleep } from "../../../../lib/time/sleep.ts";
+import { sleepUnref } from "../../../../lib/time/sleep.ts";
 import type { Alarm } from "../../state/command.ts";
 import type { StateMachine } from "../../state/state-machine.ts";
 import { CorruptRecordError, StorageError } from "../../storage/backend.ts";
@@ -31,7 +31,7 @@ export interface CorruptionHandlerOptions {
   readonly machine: StateMachine;
   readonly transport: Pick<Transport, "call" | "connectedMs">;
   readonly clock: Clock;
-  readonly logger: Logger;
+  readonly logger: StructuredLogger;
   readonly signal: AbortSignal;
   readonly proposeAlarm: (alarm: Alarm, isRaised: boolean) => Promise<unknown>;
   /** Transfers leadership away if this member is the leader. */
@@ -80,7 +80,7 @@ export class CorruptionHandler {
   /** Waits while this member is about to stop. Resolves with whether it keeps running. */
   async keepsRunning(): Promise<boolean> {
     const { clock, signal } = this.#options;
-    while (this.#state === "leaving" && !signal.aborted) await sleep(clock, decisionPollMs, signal);
+    while (this.#state === "leaving" && !signal.aborted) await sleepUnref(clock, decisionPollMs, signal);
     return !signal.aborted;
   }
 
@@ -97,7 +97,7 @@ export class CorruptionHandler {
     const fields = { "local-member-id": memberId.toString(16), error: error.message };
     logger.log("error", "found a corrupt record in the store", fields);
     const alarm = { memberId, type: "corrupt" } as const;
-    for (let wasRaised = false; !signal.aborted; await sleep(clock, pollMs, signal)) {
+    for (let wasRaised = false; !signal.aborted; await sleepUnref(clock, pollMs, signal)) {
       if (wasRaised && !machine.alarms.has(alarm)) {
         // The member has passed an examination, or an operator wants to go on until the row is found again.
         this.#state = "intact";

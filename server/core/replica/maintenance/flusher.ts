@@ -1,7 +1,7 @@
 // Schedules flushes of the store's write buffer. Requests never wait for a flush, because acknowledged writes are in
 // the WAL. Flushes are frequent enough to bound memory and replay time, and rare enough to batch many changes per page.
 
-import type { Logger } from "../../../../lib/log/logger.ts";
+import type { StructuredLogger } from "../../../../lib/log/logger.ts";
 import type { Clock, Timer } from "../../../../lib/time/clock.ts";
 import { type Backend, StorageError, type WaitForCommandBoundary } from "../../storage/backend.ts";
 
@@ -10,7 +10,7 @@ export interface FlusherOptions {
   /** Above this buffer size, applying pauses until a flush completes. Default: 256 MiB. */
   readonly maxMemoryBytes?: number | undefined;
   readonly clock: Clock;
-  readonly logger: Logger;
+  readonly logger: StructuredLogger;
   /**
    * Called when a flush seals the buffer. Records the applied position and returns the index that the flush makes
    * durable.

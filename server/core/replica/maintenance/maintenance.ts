@@ -1,9 +1,9 @@
 // Background maintenance of the store: compaction, alarms, hashing, corruption checks, scrubbing and defragmentation.
 
 import type { Disk } from "../../../../lib/files/disk.ts";
-import type { Logger } from "../../../../lib/log/logger.ts";
+import type { StructuredLogger } from "../../../../lib/log/logger.ts";
 import type { Metrics } from "../../../../lib/metrics.ts";
-import type { Random } from "../../../../lib/seeded-random.ts";
+import type { SeededRandom } from "../../../../lib/seeded-random.ts";
 import type { Clock } from "../../../../lib/time/clock.ts";
 import type { RoleState } from "../../raft/types.ts";
 import type { Alarm, CompactCommand } from "../../state/command.ts";
@@ -35,8 +35,8 @@ export interface MaintenanceOptions {
   readonly dir: string;
   readonly transport: Transport;
   readonly clock: Clock;
-  readonly random: Random;
-  readonly logger: Logger;
+  readonly random: SeededRandom;
+  readonly logger: StructuredLogger;
   readonly metrics: Metrics;
   readonly roleState: () => RoleState;
   /** Returns the bytes in use in the store's file. */

@@ -1,6 +1,6 @@
 // Removes compacted rows from the store in small batches, to keep request latency low.
 
-import type { Logger } from "../../../../lib/log/logger.ts";
+import type { StructuredLogger } from "../../../../lib/log/logger.ts";
 import type { Clock, Timer } from "../../../../lib/time/clock.ts";
 import { raceTimeout } from "../../../../lib/time/sleep.ts";
 import type { MvccStore } from "../../state/mvcc/mvcc-store.ts";
@@ -25,7 +25,7 @@ const minUnpinRatio = 1 / 2;
 interface PhysicalCompactorOptions {
   readonly mvcc: MvccStore;
   readonly clock: Clock;
-  readonly logger: Logger;
+  readonly logger: StructuredLogger;
   /** Called after rows were removed. */
   readonly onWrites: () => void;
   /** Called on a storage failure. The process must exit. */

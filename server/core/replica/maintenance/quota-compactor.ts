@@ -1,7 +1,7 @@
 // Compacts history before its retention has passed when the store approaches its quota, so that history alone never
 // raises NOSPACE. Every member watches its own store, because sizes and quotas differ. See "Storage quota" in DESIGN.md.
 
-import type { Logger } from "../../../../lib/log/logger.ts";
+import type { StructuredLogger } from "../../../../lib/log/logger.ts";
 import type { Clock, Timer } from "../../../../lib/time/clock.ts";
 import type { MvccStore } from "../../state/mvcc/mvcc-store.ts";
 import type { Backend } from "../../storage/backend.ts";
@@ -12,7 +12,7 @@ export interface QuotaCompactorOptions {
   readonly mvcc: Pick<MvccStore, "currentRevision" | "compactRevision" | "position">;
   readonly backend: Pick<Backend, "rowCount">;
   readonly clock: Clock;
-  readonly logger: Logger;
+  readonly logger: StructuredLogger;
   /** Infinite if there is no quota. */
   readonly quotaBytes: number;
   /** Returns the size that the store should stay below, which is at most the quota. */

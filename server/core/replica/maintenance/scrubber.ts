@@ -1,7 +1,7 @@
 // Verifies every row of the store once per period, at a rate that adapts to the store's size. This finds corruption in
 // rows that are never read while other members still have intact copies.
 import type { Clock } from "../../../../lib/time/clock.ts";
-import { sleep } from "../../../../lib/time/sleep.ts";
+import { sleepUnref } from "../../../../lib/time/sleep.ts";
 import { nextTurn } from "../../../../lib/time/timers.ts";
 import type { MvccStore } from "../../state/mvcc/mvcc-store.ts";
 import { scrub } from "../../state/scrub.ts";
@@ -52,11 +52,11 @@ export class Scrubber {
 
   async #repeat(): Promise<void> {
     const { clock, periodMs, signal, storeBytes } = this.#options;
-    await sleep(clock, Math.min(startDelayMs, periodMs), signal);
+    await sleepUnref(clock, Math.min(startDelayMs, periodMs), signal);
     while (!signal.aborted) {
       const startedMs = clock.nowMs();
       await this.run(() => Math.max(minTickRows, ((storeBytes() / minRowBytes) * tickMs) / periodMs));
-      await sleep(clock, Math.max(tickMs, periodMs - (clock.nowMs() - startedMs)), signal);
+      await sleepUnref(clock, Math.max(tickMs, periodMs - (clock.nowMs() - startedMs)), signal);
     }
   }
 
@@ -108,7 +108,7 @@ export class Scrubber {
       if (tickRows < rowsPerTick()) await nextTurn(clock);
       else {
         tickRows = 0;
-        await sleep(clock, tickMs, signal);
+        await sleepUnref(clock, tickMs, signal);
       }
     }
   }
@@ -116,7 +116,7 @@ export class Scrubber {
   /** @throws ReplicaError `stopped` */
   async #waitUntilAccessible(): Promise<void> {
     const { clock, signal, isPaused } = this.#options;
-    while (!signal.aborted && isPaused()) await sleep(clock, pausedPollMs, signal);
+    while (!signal.aborted && isPaused()) await sleepUnref(clock, pausedPollMs, signal);
     if (signal.aborted) throw new ReplicaError("stopped");
   }
 }

@@ -1,7 +1,7 @@
 // Decides which WAL segments to delete. This member no longer needs entries that the store has flushed, but lagging
 // followers may. In particular, a follower that was sent a snapshot needs all entries after it.
 
-import type { Logger } from "../../../../lib/log/logger.ts";
+import type { StructuredLogger } from "../../../../lib/log/logger.ts";
 import type { Clock, Timer } from "../../../../lib/time/clock.ts";
 import type { RawNode } from "../../raft/raw-node.ts";
 import type { Wal } from "../../wal/wal.ts";
@@ -10,7 +10,7 @@ export interface WalRetentionOptions {
   readonly wal: Pick<Wal, "release" | "firstIndex" | "isShort">;
   readonly node: Pick<RawNode, "straggler">;
   readonly clock: Clock;
-  readonly logger: Logger;
+  readonly logger: StructuredLogger;
   /** Entries retained for followers that are currently inactive and may return. */
   readonly catchUpEntries: number;
   readonly storeBytes: () => number;

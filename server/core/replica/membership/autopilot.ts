@@ -2,7 +2,7 @@
 // is enabled, and deletes obsolete records. Each decision depends only on replicated state and on what this leader has
 // observed in its own term, so it is safe to crash at any step.
 
-import type { Logger } from "../../../../lib/log/logger.ts";
+import type { StructuredLogger } from "../../../../lib/log/logger.ts";
 import type { Clock, Timer } from "../../../../lib/time/clock.ts";
 import { repeat } from "../../../../lib/time/timers.ts";
 import { systemUser } from "../../state/auth/auth-command.ts";
@@ -30,7 +30,7 @@ export interface AutopilotOptions {
   /** How long a member must be unreachable before it is removed; 0 or undefined for never. */
   readonly autoRemoveAfterMs?: number | undefined;
   readonly clock: Clock;
-  readonly logger: Logger;
+  readonly logger: StructuredLogger;
   readonly onFailed: (error: unknown) => void;
 }
 

@@ -1,9 +1,9 @@
 // Proposes membership changes, and applies committed ones to the member list, Raft and the transport.
 
 import { assert } from "../../../../lib/assert.ts";
-import type { Logger } from "../../../../lib/log/logger.ts";
+import type { StructuredLogger } from "../../../../lib/log/logger.ts";
 import type { Clock } from "../../../../lib/time/clock.ts";
-import { sleep } from "../../../../lib/time/sleep.ts";
+import { sleepUnref } from "../../../../lib/time/sleep.ts";
 import { decodeConfChange, encodeConfChange } from "../../raft/conf-change-codec.ts";
 import type { ProposeOutcome, RawNode } from "../../raft/raw-node.ts";
 import type { ConfState, Entry, RoleState } from "../../raft/types.ts";
@@ -22,7 +22,7 @@ export interface MembershipChangesOptions {
   readonly node: Pick<RawNode, "proposeConfChange" | "applyConfChange" | "status">;
   readonly transport: Pick<Transport, "connectedMs" | "setPeers">;
   readonly clock: Clock;
-  readonly logger: Logger;
+  readonly logger: StructuredLogger;
   readonly timeoutMs: number;
   readonly isStrict: boolean;
   /** Raft configuration at the applied index. */
@@ -84,7 +84,7 @@ export class MembershipChanges {
         outcome.kind === "rejected" &&
         (outcome.reason === "conf-change-in-flight" || outcome.reason === "leader-not-ready");
       if (!isBusy || clock.nowMs() >= deadlineMs) return this.#options.awaitOutcome(id, command, outcome);
-      await sleep(clock, retryMs);
+      await sleepUnref(clock, retryMs);
     }
   }
 

@@ -1,7 +1,7 @@
 // Handles join requests on the leader. A join is a sequence of idempotent steps: record the new ID, remove the member
 // that it replaces, add it as a learner. The joining member repeats its request until the last step has been applied.
 
-import type { Logger } from "../../../../lib/log/logger.ts";
+import type { StructuredLogger } from "../../../../lib/log/logger.ts";
 import type { Member } from "../../state/cluster/member-codec.ts";
 import { credentialDigest } from "../../state/cluster/member-id.ts";
 import { StateError } from "../../state/errors.ts";
@@ -40,7 +40,7 @@ export interface JoinHandlerOptions {
   readonly isReachable?: ((peerUrl: string) => Promise<boolean>) | undefined;
   /** Called before a member is added. Returns the reason why the cluster must not grow yet, if any. */
   readonly beforeAdd: (peerUrls: readonly string[]) => Promise<string | undefined>;
-  readonly logger: Logger;
+  readonly logger: StructuredLogger;
 }
 
 /** Election timeouts for which a member must be unreachable before it is replaced, or loses its place as a learner. */

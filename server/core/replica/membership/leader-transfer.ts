@@ -1,8 +1,8 @@
 // Leadership transfers, on request or before a shutdown.
 
-import type { Logger } from "../../../../lib/log/logger.ts";
+import type { StructuredLogger } from "../../../../lib/log/logger.ts";
 import type { Clock } from "../../../../lib/time/clock.ts";
-import { sleep } from "../../../../lib/time/sleep.ts";
+import { sleepUnref } from "../../../../lib/time/sleep.ts";
 import type { RawNode } from "../../raft/raw-node.ts";
 import type { RoleState } from "../../raft/types.ts";
 import { ReplicaError } from "../errors.ts";
@@ -11,7 +11,7 @@ export interface LeaderTransferOptions {
   readonly memberId: bigint;
   readonly node: Pick<RawNode, "transferLeader" | "bestTransferee">;
   readonly clock: Clock;
-  readonly logger: Logger;
+  readonly logger: StructuredLogger;
   readonly electionTimeoutMs: number;
   readonly roleState: () => RoleState;
   readonly voters: () => readonly bigint[];
@@ -46,7 +46,7 @@ export class LeaderTransfer {
       // The deadline is for the target to catch up. Its election takes further round trips.
       const electionMs = roleState().leader === undefined ? electionTimeoutMs : 0;
       if (clock.nowMs() >= deadlineMs + electionMs) throw new ReplicaError("transfer-timed-out");
-      await sleep(clock, checkMs);
+      await sleepUnref(clock, checkMs);
     }
   }
 

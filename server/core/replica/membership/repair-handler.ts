@@ -1,9 +1,9 @@
 // Decides on the leader whether a corrupt member may set its data aside and rejoin. The grant is a cluster setting, so
 // a new leader honors it and its limits.
 
-import type { Logger } from "../../../../lib/log/logger.ts";
+import type { StructuredLogger } from "../../../../lib/log/logger.ts";
 import type { Clock } from "../../../../lib/time/clock.ts";
-import { sleep } from "../../../../lib/time/sleep.ts";
+import { sleepUnref } from "../../../../lib/time/sleep.ts";
 import type { Member } from "../../state/cluster/member-codec.ts";
 import type { Replica } from "../replica.ts";
 import type { Transport } from "../transport.ts";
@@ -22,7 +22,7 @@ export interface RepairHandlerOptions {
   readonly randomId: () => bigint;
   readonly clock: Clock;
   readonly signal: AbortSignal;
-  readonly logger: Logger;
+  readonly logger: StructuredLogger;
 }
 
 /** Removing a member needs a quorum without it. */
@@ -111,7 +111,7 @@ export class RepairHandler {
     const problem = await this.#grantIfHealthy(member).catch((error: Error) => error.message);
     if (problem !== undefined) {
       this.#examination = `the other members failed to verify their data: ${problem}`;
-      await sleep(clock, Math.max(retry.minMs, retry.timesDuration * (clock.nowMs() - startedMs)), signal);
+      await sleepUnref(clock, Math.max(retry.minMs, retry.timesDuration * (clock.nowMs() - startedMs)), signal);
     }
     this.#examination = undefined;
   }

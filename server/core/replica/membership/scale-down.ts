@@ -3,9 +3,9 @@
 // the surplus ones. They read the size from the StatefulSet itself, because a ConfigMap or a DNS record would arrive
 // after the pods have been told to stop.
 
-import type { Logger } from "../../../../lib/log/logger.ts";
+import type { StructuredLogger } from "../../../../lib/log/logger.ts";
 import type { Clock } from "../../../../lib/time/clock.ts";
-import { raceTimeout, sleep } from "../../../../lib/time/sleep.ts";
+import { raceTimeout, sleepUnref } from "../../../../lib/time/sleep.ts";
 import { systemUser } from "../../state/auth/auth-command.ts";
 import type { Member } from "../../state/cluster/member-codec.ts";
 import { StateError } from "../../state/errors.ts";
@@ -23,7 +23,7 @@ export interface ScaleDownOptions {
   /** Aborted when this member learns that it was removed. */
   readonly removed: AbortSignal;
   readonly clock: Clock;
-  readonly logger: Logger;
+  readonly logger: StructuredLogger;
   readonly onFailed: (error: unknown) => void;
 }
 
@@ -68,13 +68,13 @@ export class ScaleDown {
     for (let attempt = 1; !removed.aborted; attempt++) {
       this.#replicasAtStop = await this.#readReplicas();
       if (this.#replicasAtStop !== undefined || attempt === maxReadsAtStop) break;
-      await sleep(clock, pollMs, removed);
+      await sleepUnref(clock, pollMs, removed);
     }
     if (!this.#isRemovalPending()) return;
     logger.log("info", "the StatefulSet was scaled down; waiting for the removal of the surplus members");
-    while (this.#isRemovalPending() && !this.#closed.signal.aborted) await sleep(clock, pollMs, removed);
+    while (this.#isRemovalPending() && !this.#closed.signal.aborted) await sleepUnref(clock, pollMs, removed);
     // A removed member may learn of its removal only when it reconnects, so a remaining one must still be listening.
-    await sleep(clock, pollMs, removed);
+    await sleepUnref(clock, pollMs, removed);
   }
 
   #isRemovalPending(): boolean {
@@ -94,7 +94,7 @@ export class ScaleDown {
         if (!(error instanceof ReplicaError || error instanceof StateError)) throw error;
         this.#warn(`failed to remove a surplus member: ${error.code}; retrying`);
       }
-      await sleep(clock, pollMs, signal);
+      await sleepUnref(clock, pollMs, signal);
     }
   }
 

@@ -1,5 +1,5 @@
 // Admission control: rejects commands before they are proposed if this member or the cluster cannot handle them.
-import type { Logger } from "../../../../lib/log/logger.ts";
+import type { StructuredLogger } from "../../../../lib/log/logger.ts";
 import type { AlarmTable } from "../../state/cluster/alarm-table.ts";
 import type { Alarm, Command } from "../../state/command.ts";
 import { requiredFeatureVersions } from "../../state/feature-version.ts";
@@ -14,7 +14,7 @@ export interface AdmissionOptions {
   readonly alarms: AlarmTable;
   /** The cluster feature version that this member has applied. */
   readonly featureVersion: () => number;
-  readonly logger: Logger;
+  readonly logger: StructuredLogger;
   readonly maxRequestBytes: number;
   /** Maximum size of the store, in bytes; 0 or less for no limit. */
   readonly quotaBytes: number;

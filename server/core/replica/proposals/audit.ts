@@ -1,6 +1,6 @@
 // Reports the administrative commands that a member proposes on its own to the audit log. Those of clients are audited
 // as RPCs instead (services/audit/).
-import type { Logger } from "../../../../lib/log/logger.ts";
+import type { StructuredLogger } from "../../../../lib/log/logger.ts";
 import { type Principal, systemUser } from "../../state/auth/auth-command.ts";
 import type { Command } from "../../state/command.ts";
 import type { ApplyOutcome } from "../../state/outcome.ts";
@@ -24,7 +24,7 @@ const actions: { readonly [K in Command["kind"]]?: string } = {
 
 /** Returns `outcome`, and reports it when it settles. A command that was rejected or had no effect is not reported. */
 export function auditProposal(
-  logger: Logger,
+  logger: StructuredLogger,
   command: Command,
   principal: Principal,
   outcome: Promise<ApplyOutcome>,

@@ -1,6 +1,6 @@
 // Replaces the state with a snapshot from the leader. Raft decides whether a snapshot is installed; applying pauses meanwhile.
 import { assert } from "../../../../lib/assert.ts";
-import type { Logger } from "../../../../lib/log/logger.ts";
+import type { StructuredLogger } from "../../../../lib/log/logger.ts";
 import type { SnapshotMessage } from "../../raft/message.ts";
 import type { RawNode } from "../../raft/raw-node.ts";
 import type { SnapshotMeta } from "../../raft/types.ts";
@@ -14,7 +14,7 @@ export interface SnapshotInstallerOptions {
   readonly machine: StateMachine;
   readonly snapshotter: Snapshotter;
   readonly applyLoop: ApplyLoop;
-  readonly logger: Logger;
+  readonly logger: StructuredLogger;
   /** Steps Raft with the message and handles the resulting Ready synchronously. */
   readonly step: (message: SnapshotMessage) => void;
   /** Called in the same event loop turn in which reads switch to the new state. */

@@ -4,10 +4,10 @@
 // A snapshot is loaded while it arrives, but the load is committed only by `install`. Until then it has no effect, and
 // after a crash or a failure the snapshot is loaded again from its file.
 
-import type { Logger } from "../../../../lib/log/logger.ts";
+import type { StructuredLogger } from "../../../../lib/log/logger.ts";
 import type { Counter, Histogram, Metrics } from "../../../../lib/metrics.ts";
 import type { Clock } from "../../../../lib/time/clock.ts";
-import { sleep } from "../../../../lib/time/sleep.ts";
+import { sleepUnref } from "../../../../lib/time/sleep.ts";
 import type { SnapshotMessage } from "../../raft/message.ts";
 import type { MemberId, SnapshotMeta } from "../../raft/types.ts";
 import { DumpCheck, verifiableTables } from "../../state/row-checks.ts";
@@ -22,7 +22,7 @@ export interface SnapshotterOptions {
   readonly snapshots: SnapshotStore;
   readonly transport: Transport;
   readonly clock: Clock;
-  readonly logger: Logger;
+  readonly logger: StructuredLogger;
   readonly metrics: Metrics;
   /** Called when a flush seals the buffer. Records the applied position and returns it. */
   readonly onSeal: () => SnapshotMeta;
@@ -305,7 +305,7 @@ export class Snapshotter {
             fields,
           );
         }
-        await sleep(this.#options.clock, diskFullRetryMs, this.#closed.signal);
+        await sleepUnref(this.#options.clock, diskFullRetryMs, this.#closed.signal);
       }
     }
   }

@@ -18,7 +18,7 @@ const cpuMs = (): number => (process.threadCpuUsage().user + process.threadCpuUs
 async function changeCpu(bench: Bench, size: number): Promise<number> {
   const service = await serviceOf(bench, size);
   await using resolver = await registryOf(bench).resolve(service);
-  const churn = new Worker(new URL("../churn.js", import.meta.url), { workerData: { access: bench.access, service } });
+  const churn = new Worker(new URL("../churn.ts", import.meta.url), { workerData: { access: bench.access, service } });
   bench.defer(() => churn.terminate());
   const follow = async (): Promise<void> => {
     for (let change = 0; change < changes; change++) {

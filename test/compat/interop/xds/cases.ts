@@ -39,7 +39,7 @@ const duplicateAddress: Case = async (fixture) => {
 
 const rollingDeploy: Case = async (fixture) => {
   const traffic = new Traffic(fixture.client, "deploy");
-  const program = fileURLToPath(new URL("deployed-backend.js", import.meta.url));
+  const program = fileURLToPath(new URL("deployed-backend.ts", import.meta.url));
   const start = async (name: string): Promise<TestProcess> => {
     const endpoints = endpointsOf(fixture.members).join();
     const backend = launchNode([program, endpoints, fixture.protocol, "deploy", name, String(await freePort())]);

@@ -68,7 +68,7 @@ export const grpcClient = ({ program, args }: Launch): Implementation => ({
 });
 
 export const nodeClient: Implementation = {
-  ...grpcClient({ program: process.execPath, args: [fileURLToPath(new URL("node-client.js", import.meta.url))] }),
+  ...grpcClient({ program: process.execPath, args: [fileURLToPath(new URL("node-client.ts", import.meta.url))] }),
   lacksTls: true,
 };
 

@@ -9,7 +9,7 @@ import { checkSchemas } from "../../../../recipes/config/releases/schema-threads
 import { ConfigReleases } from "../../../../recipes/index.ts";
 import { connect } from "../../../../sdk/index.ts";
 import { startTestServer } from "../../../../server/testing/index.ts";
-import { repositoryRoot } from "../../../support/paths.ts";
+import { clientPackageDir } from "../../../support/built.ts";
 import { assertFails, startWith } from "./releases-support.ts";
 
 const jsonSchema = { properties: { list: { items: { type: "number" } } } };
@@ -50,7 +50,7 @@ test("publishers evaluate no schema on the main thread, as ES modules or as Comm
   // The bundle has its own copy of the validator, and falls back to `vm` if its thread does not start.
   const require = createRequire(import.meta.url);
   const runInNewContext = t.mock.method(require("node:vm"), "runInNewContext");
-  const bundle = require(join(repositoryRoot, "dist", "quorate-client", "index.js"));
+  const bundle = require(join(clientPackageDir, "index.js"));
   await using other = await bundle.connect(server.endpoint);
   await assertFails(new bundle.ConfigReleases(other, "shop").publish({ n: "" }), "CONFIG_INVALID", /expected number/);
   assert.equal(runInNewContext.mock.callCount(), 0);

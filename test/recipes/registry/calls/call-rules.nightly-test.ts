@@ -8,7 +8,7 @@ import { type TestContext, test } from "node:test";
 import { setImmediate } from "node:timers/promises";
 import { isDeepStrictEqual } from "node:util";
 import * as grpc from "@grpc/grpc-js";
-import { createRandom, type Random } from "../../../../lib/seeded-random.ts";
+import { createRandom, type SeededRandom } from "../../../../lib/seeded-random.ts";
 import { systemClock } from "../../../../lib/time/timers.ts";
 import { Registry, type ServiceCallOptions, type ServiceRequestInit } from "../../../../recipes/index.ts";
 import type { Client, QuorateError } from "../../../../sdk/index.ts";
@@ -18,12 +18,12 @@ import { eachTarget } from "../../support.ts";
 import { type Backend, deadAddress, ledgerDefinition, startGrpc, startHttp } from "../backends.ts";
 import { CallModel, type Fault, type ModelCall, type Trace } from "./call-model.ts";
 
-const oneOf = <T>(random: Random, items: readonly T[]): T => items[random.below(items.length)]!;
+const oneOf = <T>(random: SeededRandom, items: readonly T[]): T => items[random.below(items.length)]!;
 
 /** The call in flight, which the instances consult. */
 interface Script extends ModelCall {
   /** Draws whatever no rule may depend on. */
-  readonly noise: Random;
+  readonly noise: SeededRandom;
   /** Records that an instance has received the request, and returns its fault. An expiry has happened by then. */
   receive(instance: number): Promise<Fault>;
 }
@@ -229,7 +229,7 @@ interface Sequence {
 }
 
 /** Each sequence has a few kinds of fault at its own rate, so that some reach ejections and the end of the budget. */
-function drawSequence(random: Random, { faults }: Protocol, canRepeat: boolean): Sequence {
+function drawSequence(random: SeededRandom, { faults }: Protocol, canRepeat: boolean): Sequence {
   const reachable = Array.from({ length: 1 + random.below(4) }, () => random.below(5) > 0);
   const kinds = Array.from({ length: 3 }, () => oneOf(random, faults));
   const rate = oneOf(random, [0.4, 0.8, 0.95]);
@@ -253,7 +253,7 @@ async function run(
   protocol: Protocol,
   { client, name, backends }: Service,
   sequence: Sequence,
-  noise: Random,
+  noise: SeededRandom,
 ): Promise<Trace[]> {
   const keyOf = (instance: number): string => `services/${name}/${instance}`;
   const register = (isReachable: boolean, id: number) =>

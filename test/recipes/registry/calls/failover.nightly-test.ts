@@ -16,7 +16,7 @@ import { eachTarget } from "../../support.ts";
 import { callUnary, ledgerDefinition } from "../backends.ts";
 import { readTimeoutMs, sendLoad, writeTimeoutMs } from "./failover-load.ts";
 
-const program = fileURLToPath(new URL("./ledger-service.js", import.meta.url));
+const program = fileURLToPath(new URL("./ledger-service.ts", import.meta.url));
 /** For each of the four kinds of call. */
 const callCount = iterations(150, 5000);
 

@@ -3,7 +3,6 @@
 import { mkdtempSync, readdirSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { fileURLToPath } from "node:url";
 import { memberIdOf } from "../../../../server/core/state/cluster/member-id.ts";
 import { WireClient } from "../../../compat/conformance/wire-client.ts";
 import { freePorts } from "../../../support/free-ports.ts";
@@ -65,7 +64,7 @@ const token = "etcd-cluster";
 /** A start over slow links takes about twenty round trips and an election. */
 const startTimeoutMs = 90_000;
 /** The entry point of a member with failpoints. */
-export const failpointMember = fileURLToPath(new URL("./failpoint-member.js", import.meta.url));
+export const failpointMember = join(import.meta.dirname, "failpoint-member.ts");
 
 export class Cluster implements AsyncDisposable {
   readonly folder = mkdtempSync(join(tmpdir(), "quorate-integration-"));

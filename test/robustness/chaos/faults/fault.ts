@@ -1,13 +1,13 @@
 // A fault is injected into a running cluster and then reverted: afterwards all processes run, the network and disks are
 // healthy, and the cluster has its original size.
-import type { Random } from "../../../../lib/seeded-random.ts";
+import type { SeededRandom } from "../../../../lib/seeded-random.ts";
 import type { Cluster, ClusterMember } from "../cluster/cluster.ts";
 import type { Oracle } from "../workload/oracle.ts";
 import type { Recorder } from "../workload/recorder.ts";
 
 export interface FaultScene {
   readonly cluster: Cluster;
-  readonly random: Random;
+  readonly random: SeededRandom;
   readonly recorder: Recorder;
   readonly truth: Oracle;
   /** The highest revision that the checker has recorded, and that can therefore be compacted. */
@@ -29,7 +29,7 @@ export interface Fault {
   run(scene: FaultScene): Promise<string | undefined>;
 }
 
-export const between = (random: Random, low: number, high: number): number => low + random.below(high - low);
+export const between = (random: SeededRandom, low: number, high: number): number => low + random.below(high - low);
 
 /** Picks a running member. */
 export function anyMember({ cluster, random }: FaultScene): ClusterMember | undefined {

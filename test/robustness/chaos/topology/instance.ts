@@ -5,7 +5,7 @@ import { waitFor } from "../../../support/wait.ts";
 import type { Command } from "./application.ts";
 import type { HistoryEvent, Recorder } from "./history.ts";
 
-const program = fileURLToPath(new URL("./application.js", import.meta.url));
+const program = fileURLToPath(new URL("./application.ts", import.meta.url));
 const commandTimeoutMs = 120_000;
 
 export class Instance implements AsyncDisposable {

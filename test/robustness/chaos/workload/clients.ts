@@ -1,6 +1,6 @@
 // Closed-loop clients. Some use the SDK with all endpoints; the others use plain gRPC with one member at a time.
 
-import type { Random } from "../../../../lib/seeded-random.ts";
+import type { SeededRandom } from "../../../../lib/seeded-random.ts";
 import { type Client, connect } from "../../../../sdk/index.ts";
 import { sleep } from "../../../support/wait.ts";
 import type { Result, TxnStep } from "../../linearizability/operation.ts";
@@ -12,7 +12,7 @@ import { askSdk, askWire } from "./send.ts";
 export interface ClientOptions {
   readonly cluster: Cluster;
   readonly recorder: Recorder;
-  readonly random: Random;
+  readonly random: SeededRandom;
   readonly signal: AbortSignal;
   /** The maximum random delay between requests. */
   readonly thinkMs: number;
@@ -83,7 +83,7 @@ export async function runReader(name: string, options: ClientOptions): Promise<v
 }
 
 /** Usually picks a running member, but sometimes a stopped one, as a client with stale endpoints would. */
-export function chooseMember(cluster: Cluster, random: Random): ClusterMember | undefined {
+export function chooseMember(cluster: Cluster, random: SeededRandom): ClusterMember | undefined {
   const { members } = cluster;
   const running = members.filter(({ process }) => process.state === "running");
   const choice = running.length > 0 && random.below(10) > 0 ? running : members;

@@ -1,6 +1,6 @@
 // Lease clients. Each grants a lease, attaches a key, renews it through random members, and then revokes it or lets it
 // expire. The deletion of the key marks the end of the lease.
-import type { Random } from "../../../../lib/seeded-random.ts";
+import type { SeededRandom } from "../../../../lib/seeded-random.ts";
 import { sleep } from "../../../support/wait.ts";
 import type { LeaseRecord } from "../../linearizability/lease-check.ts";
 import type { Cluster } from "../cluster/cluster.ts";
@@ -32,10 +32,10 @@ export const leaseKeyPrefix = "lease/";
 export class LeaseHolders {
   readonly #cluster: Cluster;
   readonly #recorder: Recorder;
-  readonly #random: Random;
+  readonly #random: SeededRandom;
   readonly #leases = new Map<bigint, HeldLease>();
 
-  constructor(options: { readonly cluster: Cluster; readonly recorder: Recorder; readonly random: Random }) {
+  constructor(options: { readonly cluster: Cluster; readonly recorder: Recorder; readonly random: SeededRandom }) {
     this.#cluster = options.cluster;
     this.#recorder = options.recorder;
     this.#random = options.random;

@@ -1,5 +1,5 @@
 // Generates random requests. The key space is small to create contention, and values are unique to identify each write.
-import type { Random } from "../../../../lib/seeded-random.ts";
+import type { SeededRandom } from "../../../../lib/seeded-random.ts";
 import type { Compare, Keys, KeyValue, TxnStep } from "../../linearizability/operation.ts";
 
 const maxKeys = 24;
@@ -9,13 +9,13 @@ const all: Keys = { kind: "interval", from: "k", to: "l" };
 export const clientKeys = all;
 
 export class RequestSource {
-  readonly #random: Random;
+  readonly #random: SeededRandom;
   readonly #client: string;
   /** The last observed version of each key, used to build comparisons. */
   readonly #seen = new Map<string, KeyValue | undefined>();
   #values = 0;
 
-  constructor(random: Random, client: string) {
+  constructor(random: SeededRandom, client: string) {
     this.#random = random;
     this.#client = client;
   }

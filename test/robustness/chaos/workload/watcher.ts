@@ -1,7 +1,7 @@
 // Watches all keys from the first revision and records the responses. If a member stops responding or cancels the
 // watch, it resumes on another member.
 
-import type { Random } from "../../../../lib/seeded-random.ts";
+import type { SeededRandom } from "../../../../lib/seeded-random.ts";
 import { WatchCreateRequest, type WatchResponse as WireWatchResponse } from "../../../../proto/gen/etcdserverpb/rpc.ts";
 import type { WireStream } from "../../../compat/conformance/wire-client.ts";
 import { sleep } from "../../../support/wait.ts";
@@ -15,7 +15,7 @@ import { toWatchedChange } from "./wire.ts";
 export interface FollowerOptions {
   readonly name: string;
   readonly cluster: Cluster;
-  readonly random: Random;
+  readonly random: SeededRandom;
   readonly signal: AbortSignal;
   readonly wantsPrevious: boolean;
   /** Called with the changes of each revision, once and in order. */

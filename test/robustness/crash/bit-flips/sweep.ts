@@ -2,8 +2,7 @@
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { createInterface } from "node:readline";
-import { fileURLToPath } from "node:url";
-import type { Random } from "../../../../lib/seeded-random.ts";
+import type { SeededRandom } from "../../../../lib/seeded-random.ts";
 import { launchNode, type TestProcess } from "../../../support/process.ts";
 import { createSampleStore } from "./sample-store.ts";
 import type { Report, Trial } from "./trial.ts";
@@ -25,7 +24,7 @@ class TrialProcess {
   readonly #lines: AsyncIterator<string>;
 
   constructor(pristine: string, dir: string) {
-    this.process = launchNode([fileURLToPath(new URL("trial.js", import.meta.url)), pristine, dir], { ipc: true });
+    this.process = launchNode([join(import.meta.dirname, "trial.ts"), pristine, dir], { ipc: true });
     this.#lines = createInterface({ input: this.process.child.stdout! })[Symbol.asyncIterator]();
   }
 
@@ -46,7 +45,7 @@ class TrialProcess {
 }
 
 /** Half of the flips are uniform. The others aim at what describes the structure: a meta page, or the start of any page. */
-function chooseBit(random: Random, file: Buffer): number {
+function chooseBit(random: SeededRandom, file: Buffer): number {
   if (random.below(2) === 0) return random.below(file.length * 8);
   const pageBytes = file.readUInt32LE(48);
   const anyPages = file.length / pageBytes;
@@ -64,7 +63,7 @@ function chooseBit(random: Random, file: Buffer): number {
 export async function sweep(
   dir: string,
   flips: number,
-  random: Random,
+  random: SeededRandom,
   onResult: (result: TrialResult, damaged: Buffer) => Promise<void> | void,
 ): Promise<void> {
   const pristine = join(dir, "pristine");

@@ -2,7 +2,7 @@
 import { AsyncLocalStorage } from "node:async_hooks";
 import { syncBuiltinESMExports } from "node:module";
 import os from "node:os";
-import type { Random } from "../../../../lib/seeded-random.ts";
+import type { SeededRandom } from "../../../../lib/seeded-random.ts";
 import { sharedProcessRef, systemClock } from "../../../../lib/time/timers.ts";
 import { Client, type ClientOptions, QuorateError } from "../../../../sdk/index.ts";
 import { Faults } from "../../../support/faults.ts";
@@ -23,7 +23,7 @@ export type Workload = (cluster: SimCluster) => {
 export const hostNames = ["a", "b", "c"] as const;
 
 /** Starts a process whose clock runs at `rate`, and returns the options that make a client part of it. */
-export function startProcess(network: ClientNetwork, random: Random, rate = 1) {
+export function startProcess(network: ClientNetwork, random: SeededRandom, rate = 1) {
   const { world, fail } = network.cluster;
   const { scheduler } = world;
   const onUncaught = (error: unknown): void => fail("uncaught exception in a client", error);
@@ -91,7 +91,7 @@ export class App {
   readonly process: SimProcess;
   readonly faults: Faults;
   readonly client: Client;
-  readonly random: Random;
+  readonly random: SeededRandom;
   /** Options for every recipe. The TTL is short, so that sessions expire during faults. */
   readonly options = { session: { ttl: "4s" } } as const;
   /** A fault that strikes at the next {@link App.dwell}. */
@@ -103,7 +103,7 @@ export class App {
   /** Resolves when the current idle period ends. */
   #idleEnd: Promise<void> | undefined;
 
-  constructor(host: string, network: ClientNetwork, random: Random, options: ClientOptions) {
+  constructor(host: string, network: ClientNetwork, random: SeededRandom, options: ClientOptions) {
     this.host = host;
     this.random = random;
     this.#cluster = network.cluster;

@@ -5,7 +5,7 @@ import { ServerError } from "nice-grpc-common";
 import { onAbort } from "../../../../lib/async/abort.ts";
 import { silentLogger as logger } from "../../../../lib/log/logger.ts";
 import { noMetrics as metrics } from "../../../../lib/metrics.ts";
-import type { Random } from "../../../../lib/seeded-random.ts";
+import type { SeededRandom } from "../../../../lib/seeded-random.ts";
 import { TxnResponse } from "../../../../proto/gen/etcdserverpb/rpc.ts";
 import { waitMethod } from "../../../../sdk/call/methods.ts";
 import { CallFailure, grpcStatus } from "../../../../sdk/connection/grpc-status.ts";
@@ -58,13 +58,13 @@ class PlainPasswords extends Passwords {
 
 export class ClientNetwork {
   readonly cluster: SimCluster;
-  readonly random: Random;
+  readonly random: SeededRandom;
   /** The services of each member process that has started to serve. */
   readonly services = new WeakMap<SimProcess, MemberServices>();
   calls = 0;
   readonly #listeners = new Map<string, (process: SimProcess) => Connect>();
 
-  constructor(cluster: SimCluster, random: Random) {
+  constructor(cluster: SimCluster, random: SeededRandom) {
     this.cluster = cluster;
     this.random = random;
   }

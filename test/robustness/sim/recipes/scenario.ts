@@ -1,7 +1,7 @@
 // One run of the recipes scenario: three application hosts run the SDK and the recipes against three members, while
 // both sides and the network between them fail. Then the faults end, and each workload verifies its guarantees.
 import { crc32 } from "node:zlib";
-import { createRandom, type Random } from "../../../../lib/seeded-random.ts";
+import { createRandom, type SeededRandom } from "../../../../lib/seeded-random.ts";
 import { QuorateError } from "../../../../sdk/index.ts";
 import { endFaults } from "../convergence.ts";
 import { drawFaultProfile, forRecipes } from "../fault-profile.ts";
@@ -26,7 +26,7 @@ class RecipesScenario {
   readonly cluster: SimCluster;
   readonly network: ClientNetwork;
   readonly faultCounts: { [kind: string]: number } = {};
-  readonly #random: Random;
+  readonly #random: SeededRandom;
   readonly #workloads: readonly ReturnType<Workload>[];
   readonly #hosts: Host[] = [];
   #processes = 0;

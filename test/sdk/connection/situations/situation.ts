@@ -1,6 +1,6 @@
 // Generates situations in which a client must choose a member: a topology, and the conditions of the members over time.
 
-import { createRandom, type Random } from "../../../../lib/seeded-random.ts";
+import { createRandom, type SeededRandom } from "../../../../lib/seeded-random.ts";
 import type { LoadBalancingPolicy } from "../../../../sdk/options.ts";
 
 /**
@@ -38,7 +38,7 @@ export interface Situation {
   readonly changes: readonly (Change & { readonly atMs: number })[];
 }
 
-const pick = <T>(random: Random, choices: readonly T[]): T => choices[random.below(choices.length)]!;
+const pick = <T>(random: SeededRandom, choices: readonly T[]): T => choices[random.below(choices.length)]!;
 
 export function generateSituation(seed: number): Situation {
   const random = createRandom(seed);

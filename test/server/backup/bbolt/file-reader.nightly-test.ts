@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { BboltReader } from "../../../../server/backup/bbolt/file-reader.ts";
 import { keyValueHashOf, statusOf } from "../../../../server/backup/bbolt/hashes.ts";
-import { externalPath } from "../../../support/external-data.ts";
+import { externalPath, withExternalData } from "../../../support/external-data.ts";
 import { fileOf } from "./memory-file.ts";
 
 interface Listing {
@@ -14,14 +14,14 @@ interface Listing {
   readonly revision: number;
 }
 
-const samples = externalPath("data/etcd-snapshots");
+const samples = (): string => externalPath("data/etcd-snapshots");
 
-test("hashes of etcd's snapshots match those reported by etcd and etcdutl", () => {
-  const names = readdirSync(samples).filter((name) => name.endsWith(".snap"));
+test("hashes of etcd's snapshots match those reported by etcd and etcdutl", withExternalData, () => {
+  const names = readdirSync(samples()).filter((name) => name.endsWith(".snap"));
   assert(names.length > 0);
   for (const name of names) {
-    const listing = JSON.parse(readFileSync(join(samples, name.replace(/snap$/, "json")), "utf8")) as Listing;
-    const file = new BboltReader(fileOf(readFileSync(join(samples, name))));
+    const listing = JSON.parse(readFileSync(join(samples(), name.replace(/snap$/, "json")), "utf8")) as Listing;
+    const file = new BboltReader(fileOf(readFileSync(join(samples(), name))));
     const { hash, revision, sizeBytes } = statusOf(file);
     // etcdutl 3.5 counts the rows of all buckets, whereas later releases and Quorate count keys.
     const totalKey = [...file.bucketNames].reduce((sum, bucket) => sum + [...file.rows(bucket)].length, 0);

@@ -1,7 +1,7 @@
 // Round-trips random rows through the bbolt writer and reader, and checks bbolt's page invariants.
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { createRandom, type Random } from "../../../../lib/seeded-random.ts";
+import { createRandom, type SeededRandom } from "../../../../lib/seeded-random.ts";
 import { BboltReader } from "../../../../server/backup/bbolt/file-reader.ts";
 import { elementBytes, pageFlags, pageHeaderBytes } from "../../../../server/backup/bbolt/page-layout.ts";
 import { fileOf, writtenFile } from "./memory-file.ts";
@@ -14,7 +14,7 @@ interface Row {
 const pageSizes = [1024, 4096, 16_384, 65_536];
 
 /** Generates sorted rows with a random profile: many short rows, keys longer than a page, or multi-page values. */
-function drawRows(random: Random): Row[] {
+function drawRows(random: SeededRandom): Row[] {
   const keyBytesMax = [8, 17, 600, 5000][random.below(4)] as number;
   const valueBytesMax = [0, 30, 3000, 20_000][random.below(4)] as number;
   const count = random.below(Math.ceil(200_000 / (keyBytesMax + valueBytesMax + 100)));
@@ -33,7 +33,7 @@ function randomNoise(length: number): Buffer {
 }
 
 /** Returns random bytes. `length` must be at most half of the noise buffer. */
-function bytes(random: Random, length: number): Buffer {
+function bytes(random: SeededRandom, length: number): Buffer {
   const from = random.below(noise.length / 2);
   return noise.subarray(from, from + length);
 }

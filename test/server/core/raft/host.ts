@@ -1,7 +1,7 @@
 // An in-memory application for one RawNode. The test controls when saves become durable, when entries are applied and
 // what survives a crash. Outgoing messages collect in `outgoing`.
 import assert from "node:assert/strict";
-import { createRandom, type Random } from "../../../../lib/seeded-random.ts";
+import { createRandom, type SeededRandom } from "../../../../lib/seeded-random.ts";
 import { membersOf } from "../../../../server/core/raft/conf-change.ts";
 import { decodeConfChange } from "../../../../server/core/raft/conf-change-codec.ts";
 import type { RaftOptions } from "../../../../server/core/raft/config.ts";
@@ -44,7 +44,7 @@ export type HostOptions = {
 export class Host {
   readonly id: MemberId;
   readonly #options: HostOptions;
-  readonly #random: Random;
+  readonly #random: SeededRandom;
   /** The durable log. */
   disk = new MemoryLog();
   /** The applied state, and its flushed copy that survives a crash. */

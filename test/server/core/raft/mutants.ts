@@ -1,4 +1,4 @@
-// Reports which mutants the simulation alone kills, and how fast: `node dist/test/server/core/raft/mutants.js [seeds] [name
+// Reports which mutants the simulation alone kills, and how fast: `node test/server/core/raft/mutants.ts [seeds] [name
 // filter]`.
 import { mutateEach } from "../../../robustness/mutation/mutate.ts";
 import { raftMutants } from "../../../robustness/mutation/raft.ts";
@@ -8,7 +8,7 @@ const part = process.argv[3] ?? "";
 
 async function firstFailure(build: URL): Promise<string> {
   const { Simulation }: typeof import("./simulation.ts") = await import(
-    new URL("test/server/core/raft/simulation.js", build).href
+    new URL("test/server/core/raft/simulation.ts", build).href
   );
   for (let seed = 1; seed <= seeds; seed++)
     try {

@@ -6,7 +6,7 @@ import { test } from "node:test";
 import { majorityReached, majorityVote } from "../../../../server/core/raft/quorum.ts";
 import type { MemberId } from "../../../../server/core/raft/types.ts";
 import { argValues, runDataDriven, type TestCommand } from "../../../support/datadriven.ts";
-import { externalPath } from "../../../support/external-data.ts";
+import { externalPath, withExternalData } from "../../../support/external-data.ts";
 
 const byId = (a: MemberId, b: MemberId): number => (a < b ? -1 : a > b ? 1 : 0);
 
@@ -48,7 +48,7 @@ function runQuorumCommand(command: TestCommand): string {
   return drawReached(members, indexes) + (result === Number.POSITIVE_INFINITY ? "∞" : String(result));
 }
 
-test("quorum vectors", () => {
+test("quorum vectors", withExternalData, () => {
   const folder = externalPath("spec/raft-vectors/quorum");
   const files = readdirSync(folder).filter((name) => name.startsWith("majority"));
   assert(files.length > 0, folder);

@@ -1,4 +1,4 @@
-// Runs many seeds: `node dist/test/server/core/raft/simulate.js [seeds] [first seed]`. A failure prints how to reproduce it.
+// Runs many seeds: `node test/server/core/raft/simulate.ts [seeds] [first seed]`. A failure prints how to reproduce it.
 import { performance } from "node:perf_hooks";
 import { Simulation, type SimulationCounts } from "./simulation.ts";
 
@@ -12,7 +12,7 @@ for (let seed = first; seed < first + seeds; seed++) {
     simulation.run();
   } catch (error) {
     console.error(error);
-    console.error(`again: node --enable-source-maps dist/test/server/core/raft/simulate.js 1 ${seed}`);
+    console.error(`again: node --enable-source-maps test/server/core/raft/simulate.ts 1 ${seed}`);
     process.exit(1);
   }
   for (const [name, count] of Object.entries(simulation.counts) as [keyof SimulationCounts, number][])

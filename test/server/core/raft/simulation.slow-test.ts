@@ -1,4 +1,4 @@
-// Runs the simulation with many seeds. `node dist/test/server/core/raft/simulate.js` runs more.
+// Runs the simulation with many seeds. `node test/server/core/raft/simulate.ts` runs more.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { iterations } from "../../../support/iterations.ts";

@@ -1,7 +1,7 @@
 // A seeded simulation of a cluster with message loss, duplication and reordering, slow disks, crashes, partitions,
 // membership changes and compaction. After the fault phase, everything is healed and the members must converge.
 import assert from "node:assert/strict";
-import { createRandom, type Random } from "../../../../lib/seeded-random.ts";
+import { createRandom, type SeededRandom } from "../../../../lib/seeded-random.ts";
 import { membersOf } from "../../../../server/core/raft/conf-change.ts";
 import { bootstrapSnapshot, type RaftOptions } from "../../../../server/core/raft/config.ts";
 import type { Message } from "../../../../server/core/raft/message.ts";
@@ -42,7 +42,7 @@ export type SimulationCounts = {
   transfers: number;
 };
 
-const one = <T>(random: Random, choices: readonly T[]): T => choices[random.below(choices.length)] as T;
+const one = <T>(random: SeededRandom, choices: readonly T[]): T => choices[random.below(choices.length)] as T;
 const pattern = new TextEncoder();
 
 export class Simulation {
@@ -59,11 +59,11 @@ export class Simulation {
   };
   readonly #seed: number;
   // Separate random streams, so that an extra draw in one does not affect the others.
-  readonly #network: Random;
-  readonly #disks: Random;
-  readonly #faults: Random;
-  readonly #workload: Random;
-  readonly #hints: Random;
+  readonly #network: SeededRandom;
+  readonly #disks: SeededRandom;
+  readonly #faults: SeededRandom;
+  readonly #workload: SeededRandom;
+  readonly #hints: SeededRandom;
   readonly #faultProfile: FaultProfile;
   readonly #raft: Partial<RaftOptions>;
   readonly #hosts = new Map<MemberId, Host>();
@@ -148,7 +148,7 @@ export class Simulation {
     );
   }
 
-  #chance(random: Random, chance: number): boolean {
+  #chance(random: SeededRandom, chance: number): boolean {
     return random.next() < chance;
   }
 
@@ -434,7 +434,7 @@ export class Simulation {
   }
 }
 
-function drawFaultProfile(random: Random): FaultProfile {
+function drawFaultProfile(random: SeededRandom): FaultProfile {
   return {
     dropChance: one(random, [0, 0.01, 0.05, 0.2]),
     duplicateChance: one(random, [0, 0.05, 0.3]),
@@ -453,7 +453,7 @@ function drawFaultProfile(random: Random): FaultProfile {
   };
 }
 
-function drawOptions(random: Random): Partial<RaftOptions> {
+function drawOptions(random: SeededRandom): Partial<RaftOptions> {
   return {
     preVote: one(random, [true, true, true, false]),
     electionTicks: one(random, [5, 10]),

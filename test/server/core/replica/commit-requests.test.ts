@@ -2,17 +2,17 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { WireReader } from "../../../../lib/bytes/wire-reader.ts";
-import { createRandom, type Random } from "../../../../lib/seeded-random.ts";
+import { createRandom, type SeededRandom } from "../../../../lib/seeded-random.ts";
 import { type RequestOp, TxnRequest } from "../../../../proto/gen/etcdserverpb/rpc.ts";
 import { decodeTxn } from "../../../../server/core/state/request-codec.ts";
 import { searchSeed } from "../../../support/seed.ts";
 import { World, type WorldMember } from "./world.ts";
 
 const keys = ["a", "b", "c", "d"];
-const keyOf = (random: Random): string => keys[random.below(keys.length)]!;
+const keyOf = (random: SeededRandom): string => keys[random.below(keys.length)]!;
 
 /** A put, a delete of a key or a range, or a txn that has one of them in either branch. */
-function randomWrite(random: Random): RequestOp {
+function randomWrite(random: SeededRandom): RequestOp {
   const key = Buffer.from(keyOf(random));
   const wrap = (request: object) => TxnRequest.fromPartial({ success: [{ request } as RequestOp] }).success[0]!;
   switch (random.below(5)) {

@@ -1,7 +1,7 @@
 // A StatefulSet of real replicas shrinks, in simulated time. test/e2e/deploy/chart.nightly-test.ts does it on an API server.
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { Logger } from "../../../../lib/log/logger.ts";
+import type { StructuredLogger } from "../../../../lib/log/logger.ts";
 import { repeat } from "../../../../lib/time/timers.ts";
 import { ScaleDown } from "../../../../server/core/replica/membership/scale-down.ts";
 import { systemUser } from "../../../../server/core/state/auth/auth-command.ts";
@@ -24,7 +24,10 @@ async function startPods(count: number, leaderOrdinal: number) {
 
   const api = { replicas: count, failsUntilMs: 0 };
   const errors: string[] = [];
-  const logger: Logger = { log: (level, message) => level === "error" && errors.push(message), child: () => logger };
+  const logger: StructuredLogger = {
+    log: (level, message) => level === "error" && errors.push(message),
+    child: () => logger,
+  };
   const runPod = (member: WorldMember) => {
     const removal = new AbortController();
     const scaleDown = new ScaleDown({

@@ -87,7 +87,7 @@ async function catchUpWhileWritesGoOn(worlds: typeof World): Promise<void> {
 
 test("a follower catches up with one snapshot, despite writes during the transfer", async () => {
   await catchUpWhileWritesGoOn(World);
-  const broken = new URL("test/server/core/replica/world.js", mutate(["replica/log-gone-behind-snapshot"]));
+  const broken = new URL("test/server/core/replica/world.ts", mutate(["replica/log-gone-behind-snapshot"]));
   const { World: BrokenWorld }: typeof import("./world.ts") = await import(broken.href);
   await assert.rejects(catchUpWhileWritesGoOn(BrokenWorld), /it never catches up|not so within/);
 });

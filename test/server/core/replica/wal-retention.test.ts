@@ -1,7 +1,7 @@
 // The warning about followers that exceed WAL retention.
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { Logger } from "../../../../lib/log/logger.ts";
+import type { StructuredLogger } from "../../../../lib/log/logger.ts";
 import { silentLogger } from "../../../../lib/log/logger.ts";
 import { WalRetention } from "../../../../server/core/replica/maintenance/wal-retention.ts";
 import { VirtualClock } from "../../../support/virtual-clock.ts";
@@ -11,7 +11,7 @@ import { VirtualClock } from "../../../support/virtual-clock.ts";
  */
 function warningsOf({ flushed, first, after }: { flushed: number; first: number; after: number }): readonly unknown[] {
   const warnings: unknown[] = [];
-  const logger: Logger = {
+  const logger: StructuredLogger = {
     ...silentLogger,
     log: (level, _message, fields) => level === "warn" && warnings.push(fields),
   };

@@ -2,7 +2,7 @@
 // individually instead of using ranges. Commands are applied by two state machines, one synchronous and one with
 // minimal steps, and both must reject exactly what the model rejects.
 import assert from "node:assert/strict";
-import type { Random } from "../../../../lib/seeded-random.ts";
+import type { SeededRandom } from "../../../../lib/seeded-random.ts";
 import { systemUser } from "../../../../server/core/state/auth/auth-command.ts";
 import { type AccessRequest, allows } from "../../../../server/core/state/auth/authorize.ts";
 import type { Permission } from "../../../../server/core/state/auth/user-role-codec.ts";
@@ -44,7 +44,7 @@ const leases = [1n, 2n, 3n];
 type Access = "read" | "write";
 
 export class AuthChecker {
-  readonly #random: Random;
+  readonly #random: SeededRandom;
   readonly #backend = new BufferedBackend(new MemoryStore());
   readonly #machine = new StateMachine(this.#backend);
   readonly #slow = new StateMachine(new BufferedBackend(new MemoryStore()), {
@@ -59,7 +59,7 @@ export class AuthChecker {
   #index = 0;
   #isDeleting = false;
 
-  constructor(random: Random) {
+  constructor(random: SeededRandom) {
     this.#random = random;
     for (const name of users) {
       this.#must({ kind: "user-add", name, passwordHash: "", hasNoPassword: true });

@@ -54,7 +54,7 @@ const names = [
 for (const [name, build] of mutateEach(names)) {
   test(`mutant ${name} is killed`, async (t) => {
     const built: typeof import("./auth-checker.ts") = await import(
-      new URL("test/server/core/state/auth-checker.js", build).href
+      new URL("test/server/core/state/auth-checker.ts", build).href
     );
     let steps = 0;
     assert.throws(() => {

@@ -1,7 +1,7 @@
 // Compares the storage of long keys with a sorted array.
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { createRandom, type Random } from "../../../../lib/seeded-random.ts";
+import { createRandom, type SeededRandom } from "../../../../lib/seeded-random.ts";
 import { escapedKeyEnd, escapeKey, unescapeKey } from "../../../../server/core/state/mvcc/key-escape.ts";
 import { iterations } from "../../../support/iterations.ts";
 import { seedFromEnvironment } from "../../../support/seed.ts";
@@ -10,7 +10,7 @@ import { putOf, StoreBench } from "./store-bench.ts";
 
 const bytesOfInterest = ["\0", "\x01", "\x02", "a", "\xfe", "\xff"];
 
-function randomKey(random: Random, lengthMax: number): string {
+function randomKey(random: SeededRandom, lengthMax: number): string {
   let key = "";
   const length = random.below(lengthMax);
   while (key.length < length) key += bytesOfInterest[random.below(bytesOfInterest.length)];
@@ -35,7 +35,7 @@ test("key escaping preserves order and round-trips", (t) => {
 });
 
 /** Generates keys of up to 10,000 bytes that share long prefixes and diverge at segment boundaries. */
-function awkwardKeys(random: Random, count: number): string[] {
+function awkwardKeys(random: SeededRandom, count: number): string[] {
   const stems = ["a", "\0", "\xff", "ab", "a\0"].map((chunk) => chunk.repeat(10_000).slice(0, 10_000));
   const keys = new Set<string>();
   const lengths = [1, 2, 450, 899, 900, 901, 902, 1799, 1800, 1801, 2699, 2700, 2701, 3600, 9000, 9999, 10_000];

@@ -16,7 +16,7 @@ const names = [
 for (const [name, build] of mutateEach(names)) {
   test(`mutant ${name} is killed`, async (t) => {
     const { StoreChecker }: typeof import("./store-checker.ts") = await import(
-      new URL("test/server/core/state/store-checker.js", build).href
+      new URL("test/server/core/state/store-checker.ts", build).href
     );
     const checker = new StoreChecker(createRandom(1).fork("state"));
     let steps = 0;

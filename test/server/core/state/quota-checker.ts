@@ -4,7 +4,7 @@
 // - `slow` runs commands in tiny steps, lets incremental deletes lag, and crashes,
 // - `lagging` skips entries and then installs a snapshot.
 import assert from "node:assert/strict";
-import type { Random } from "../../../../lib/seeded-random.ts";
+import type { SeededRandom } from "../../../../lib/seeded-random.ts";
 import type { Command, Compare, Operation, TxnOperation } from "../../../../server/core/state/command.ts";
 import type { ApplyOutcome } from "../../../../server/core/state/outcome.ts";
 import { StateMachine } from "../../../../server/core/state/state-machine.ts";
@@ -119,7 +119,7 @@ function open(image: MemoryImage, options?: typeof tinySteps) {
 export class QuotaChecker {
   /** How often each interesting case occurred, so that the test can show that it reaches them. */
   readonly seen = { exceeded: 0, appliedDuringDelete: 0, writtenDuringCount: 0, crashes: 0, snapshots: 0 };
-  readonly #random: Random;
+  readonly #random: SeededRandom;
   readonly #commands: RandomCommands;
   readonly #model = new Model();
   readonly #log: { readonly command: Command; readonly verdict: string }[] = [];
@@ -129,7 +129,7 @@ export class QuotaChecker {
   readonly #lagging = open(createMemoryImage());
   #slow = open(createMemoryImage(), tinySteps);
 
-  constructor(random: Random) {
+  constructor(random: SeededRandom) {
     this.#random = random;
     this.#commands = new RandomCommands(random.fork("commands"), [...shortKeys, ...longKeys.slice(0, 4)]);
   }

@@ -30,7 +30,7 @@ const names = [
 for (const [name, build] of mutateEach(names)) {
   test(`mutant ${name} is killed`, async (t) => {
     const mutated: typeof import("./quota-checker.ts") = await import(
-      new URL("test/server/core/state/quota-checker.js", build).href
+      new URL("test/server/core/state/quota-checker.ts", build).href
     );
     const checker = new mutated.QuotaChecker(createRandom(1).fork("quota"));
     let steps = 0;

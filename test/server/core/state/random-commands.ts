@@ -1,7 +1,7 @@
 // Generates random commands over a small key set, so that they collide. It includes long keys, special bytes and keys
 // that are prefixes of each other.
 
-import type { Random } from "../../../../lib/seeded-random.ts";
+import type { SeededRandom } from "../../../../lib/seeded-random.ts";
 import type {
   Command,
   Compare,
@@ -51,11 +51,11 @@ export const longKeys: readonly string[] = [
 ];
 
 export class RandomCommands {
-  readonly #random: Random;
+  readonly #random: SeededRandom;
   readonly #keys: readonly string[];
   #value = 0;
 
-  constructor(random: Random, keys: readonly string[] = [...shortKeys, ...longKeys]) {
+  constructor(random: SeededRandom, keys: readonly string[] = [...shortKeys, ...longKeys]) {
     this.#random = random;
     this.#keys = keys;
   }

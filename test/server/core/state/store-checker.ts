@@ -1,7 +1,7 @@
 // Runs the same random commands and reads against the state machine and the naive store, interleaved with physical
 // compactions, flushes and crashes, and asserts that they agree at every step. The watch model test builds on it.
 import assert from "node:assert/strict";
-import type { Random } from "../../../../lib/seeded-random.ts";
+import type { SeededRandom } from "../../../../lib/seeded-random.ts";
 import { KeyValue } from "../../../../proto/gen/mvccpb/kv.ts";
 import type { Command } from "../../../../server/core/state/command.ts";
 import { StateError } from "../../../../server/core/state/errors.ts";
@@ -42,7 +42,7 @@ interface OpenDeletion {
 const steps = { incrementalDeleteThreshold: 2, stepRows: 3, turnSteps: 1, maxEventsKept: 3 };
 
 export class StoreChecker {
-  readonly random: Random;
+  readonly random: SeededRandom;
   readonly model = new NaiveStore();
   readonly commands: RandomCommands;
   machine: StateMachine;
@@ -55,7 +55,7 @@ export class StoreChecker {
   #reads: OpenRead[] = [];
   #deletion: OpenDeletion | undefined;
 
-  constructor(random: Random, keys?: readonly string[]) {
+  constructor(random: SeededRandom, keys?: readonly string[]) {
     this.random = random;
     this.commands = new RandomCommands(random.fork("commands"), keys);
     this.#backend = this.#openBackend();

@@ -1,7 +1,7 @@
 // Compares BufferedBackend with plain maps on each engine, under random operations, concurrent flushes and crashes.
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { createRandom, type Random } from "../../../../lib/seeded-random.ts";
+import { createRandom, type SeededRandom } from "../../../../lib/seeded-random.ts";
 import { type Backend, type RowCount, type RowCursor, StorageError } from "../../../../server/core/storage/backend.ts";
 import { BufferedBackend } from "../../../../server/core/storage/buffered-backend.ts";
 import { MemoryStore } from "../../../../server/core/storage/memory-store.ts";
@@ -18,7 +18,7 @@ const maxKeys = 300;
 
 /** Applies random operations to a backend and its model. */
 class Checker {
-  readonly #random: Random;
+  readonly #random: SeededRandom;
   readonly #place: StoreLocation;
   #backend: Backend;
   /** Models of what reads must see, and of what must survive a crash. */
@@ -28,7 +28,7 @@ class Checker {
   readonly #kept: { readonly value: Uint8Array; readonly copy: string }[] = [];
   #value = 0;
 
-  constructor(random: Random, place: StoreLocation) {
+  constructor(random: SeededRandom, place: StoreLocation) {
     this.#random = random;
     this.#place = place;
     this.#backend = new BufferedBackend(place.open());

@@ -75,7 +75,7 @@ test("a worker thread copies even the largest value into its read buffer", async
       const [first, second] = [1, 2].map(() => tables.current.getBinaryFast("large"));
       parentPort.postMessage({ length: first.length, isReadBuffer: first === second });
     });`;
-  const url = new URL("../../../../server/core/storage/lmdb-environment.js", import.meta.url).href;
+  const url = new URL("../../../../server/core/storage/lmdb-environment.ts", import.meta.url).href;
   const worker = new Worker(script, { eval: true, execArgv: [], workerData: { url, dir: join(dir, "gen-1") } });
   try {
     assert.deepEqual(await once(worker, "message"), [{ length: valueBytes, isReadBuffer: true }]);

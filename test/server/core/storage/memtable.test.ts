@@ -1,7 +1,7 @@
 // Compares a memtable with a plain map under random adds, changes and deletes, with and without a hash index.
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { createRandom, type Random } from "../../../../lib/seeded-random.ts";
+import { createRandom, type SeededRandom } from "../../../../lib/seeded-random.ts";
 import { decodeChanges } from "../../../../server/core/storage/batch-codec.ts";
 import { Memtable } from "../../../../server/core/storage/memtable.ts";
 import { tableNames } from "../../../../server/core/storage/tables.ts";
@@ -19,7 +19,7 @@ interface ModelRow {
  * Generates keys of various lengths, including prefixes of each other and bytes that a signed comparison would
  * misorder.
  */
-function keyOf(random: Random): string {
+function keyOf(random: SeededRandom): string {
   const head = String.fromCharCode(random.below(4) * 85);
   return (
     head +

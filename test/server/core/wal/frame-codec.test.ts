@@ -1,7 +1,7 @@
 // Classification of frames as valid, torn or corrupt.
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { createRandom, type Random } from "../../../../lib/seeded-random.ts";
+import { createRandom, type SeededRandom } from "../../../../lib/seeded-random.ts";
 import { type Entry, type HardState, noBytes, type SnapshotMeta } from "../../../../server/core/raft/types.ts";
 import {
   decodeRecords,
@@ -120,7 +120,7 @@ test("hostile lengths are bounded by the file", () => {
   }
 });
 
-function randomBytes(random: Random, lengthMax: number): Buffer {
+function randomBytes(random: SeededRandom, lengthMax: number): Buffer {
   const bytes = Buffer.alloc(random.below(lengthMax));
   for (let at = 0; at < bytes.length; at++) bytes[at] = random.below(4) === 0 ? random.below(256) : 0;
   return bytes;

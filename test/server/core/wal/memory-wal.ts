@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { silentLogger } from "../../../../lib/log/logger.ts";
 import { noMetrics } from "../../../../lib/metrics.ts";
-import type { Random } from "../../../../lib/seeded-random.ts";
+import type { SeededRandom } from "../../../../lib/seeded-random.ts";
 import type { Save } from "../../../../server/core/raft/ready.ts";
 import {
   type Entry,
@@ -32,7 +32,7 @@ export interface OpenLog {
 }
 
 /** Creates a disk on which the WAL's parent directory is durable. */
-export function diskWithWalDir(random: Random): MemoryDisk {
+export function diskWithWalDir(random: SeededRandom): MemoryDisk {
   const disk = new MemoryDisk({ random });
   disk.makeDir("/data");
   return disk.copy();
@@ -45,7 +45,7 @@ export class SlowDisk {
   isFast = true;
   readonly #waiting: (() => void)[] = [];
 
-  constructor(random: Random, from?: MemoryDisk, capacityBytes?: number) {
+  constructor(random: SeededRandom, from?: MemoryDisk, capacityBytes?: number) {
     const options: MemoryDiskOptions = {
       random,
       schedule: (_, complete) => {
@@ -71,7 +71,7 @@ export class SlowDisk {
 export async function openLog(
   disk: MemoryDisk,
   options: Partial<Pick<WalOptions, "segmentBytes" | "frameBytes" | "cacheBytes">> & {
-    readonly random?: Random;
+    readonly random?: SeededRandom;
   } = {},
 ): Promise<OpenLog> {
   const saved: number[] = [];

@@ -6,7 +6,7 @@ import { mutate } from "../../../robustness/mutation/mutate.ts";
 
 type Bench = typeof import("./memory-wal.ts");
 
-const benchOf = (build: URL): Promise<Bench> => import(new URL("test/server/core/wal/memory-wal.js", build).href);
+const benchOf = (build: URL): Promise<Bench> => import(new URL("test/server/core/wal/memory-wal.ts", build).href);
 
 /** Runs two concurrent releases, crashes after `steps` disk operations, and reopens the WAL. */
 async function releaseTwice(bench: Bench, steps: number): Promise<void> {

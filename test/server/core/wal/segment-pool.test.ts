@@ -1,7 +1,7 @@
 // Tests the preallocation of WAL segments on a failing disk.
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { type Logger, silentLogger } from "../../../../lib/log/logger.ts";
+import { type StructuredLogger, silentLogger } from "../../../../lib/log/logger.ts";
 import { createRandom } from "../../../../lib/seeded-random.ts";
 import { SegmentPool } from "../../../../server/core/wal/segment-pool.ts";
 import { MemoryDisk } from "../../../../server/testing/memory-disk.ts";
@@ -16,7 +16,7 @@ test("an I/O error while preallocation waits for space does not leave the disk r
   disk.makeDir("/log");
   const clock = new VirtualClock();
   const logged: string[] = [];
-  const logger: Logger = { ...silentLogger, log: (_level, message) => logged.push(message) };
+  const logger: StructuredLogger = { ...silentLogger, log: (_level, message) => logged.push(message) };
   const pool = new SegmentPool({ disk, dir: "/log", clock, logger, segmentBytes: 4096 });
   pool.prepare();
   await clock.advance(100);

@@ -1,7 +1,7 @@
 // Model-based tests of the WAL, on a disk with controlled completions, failures and crashes.
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { createRandom, type Random } from "../../../../lib/seeded-random.ts";
+import { createRandom, type SeededRandom } from "../../../../lib/seeded-random.ts";
 import type { Save } from "../../../../server/core/raft/ready.ts";
 import { type Entry, type EntryId, type HardState, noEntryId } from "../../../../server/core/raft/types.ts";
 import type { Wal } from "../../../../server/core/wal/wal.ts";
@@ -35,7 +35,7 @@ const segmentBytes = 4096;
 
 /** Runs random writes, slow disks, releases and crashes against the WAL, and compares it with a model. */
 class WalModelTest {
-  readonly #random: Random;
+  readonly #random: SeededRandom;
   readonly #frameBytes: number;
   #slow: SlowDisk;
   #opened!: OpenLog;
@@ -46,7 +46,7 @@ class WalModelTest {
   #released = 0;
   #openedWith = 0;
 
-  constructor(random: Random) {
+  constructor(random: SeededRandom) {
     this.#random = random;
     this.#frameBytes = random.below(2) === 0 ? 500 : Number.POSITIVE_INFINITY;
     this.#slow = new SlowDisk(random);

@@ -2,7 +2,7 @@
 // It must be cancelled below a client's compaction, and must not be if it has missed nothing and the summary has room.
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { createRandom, type Random } from "../../../../lib/seeded-random.ts";
+import { createRandom, type SeededRandom } from "../../../../lib/seeded-random.ts";
 import type { Command } from "../../../../server/core/state/command.ts";
 import type { KeyRange } from "../../../../server/core/state/key-range.ts";
 import type { WatchStream } from "../../../../server/core/watch/watch-stream.ts";
@@ -20,7 +20,7 @@ const longDirectories = ["l".repeat(254), `${"l".repeat(300)}/`, `${"m".repeat(1
 
 class CompactionChecker {
   readonly counts = { survived: 0, redelivered: 0, cancelled: 0 };
-  readonly #random: Random;
+  readonly #random: SeededRandom;
   /** Undefined if it is never reached. */
   readonly #maxSummaryBytes: number | undefined;
   readonly #directories: readonly string[];
@@ -37,7 +37,7 @@ class CompactionChecker {
   #unknownRevision = 0;
   #unpin: (() => void) | undefined;
 
-  constructor(random: Random, maxSummaryBytes: number | undefined) {
+  constructor(random: SeededRandom, maxSummaryBytes: number | undefined) {
     this.#random = random;
     this.#maxSummaryBytes = maxSummaryBytes;
     this.#directories = maxSummaryBytes === undefined ? directories : [...directories, ...longDirectories];

@@ -17,11 +17,11 @@ const keys = 250;
 /** Creates a state machine with tiny limits, a hub and one stream. */
 async function setUp(build: URL) {
   const load = <Module>(path: string): Promise<Module> => import(new URL(`server/${path}`, build).href);
-  const { StateMachine } = await load<Machine>("core/state/state-machine.js");
-  const { BufferedBackend } = await load<Backend>("core/storage/buffered-backend.js");
-  const { MemoryStore } = await load<Store>("core/storage/memory-store.js");
-  const { WatchHub } = await load<Hub>("core/watch/watch-hub.js");
-  const { watchLimitsDefault } = await load<Stream>("core/watch/watch-stream.js");
+  const { StateMachine } = await load<Machine>("core/state/state-machine.ts");
+  const { BufferedBackend } = await load<Backend>("core/storage/buffered-backend.ts");
+  const { MemoryStore } = await load<Store>("core/storage/memory-store.ts");
+  const { WatchHub } = await load<Hub>("core/watch/watch-hub.ts");
+  const { watchLimitsDefault } = await load<Stream>("core/watch/watch-stream.ts");
 
   const options = { incrementalDeleteThreshold: 10, stepRows: 10, turnSteps: 16, maxEventsKept: 20 };
   const machine = new StateMachine(new BufferedBackend(new MemoryStore()), options);

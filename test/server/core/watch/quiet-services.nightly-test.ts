@@ -1,21 +1,21 @@
 // The precision of the summary of compacted deletes, with realistic keys, and the checks of large ranges.
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { createRandom, type Random } from "../../../../lib/seeded-random.ts";
+import { createRandom, type SeededRandom } from "../../../../lib/seeded-random.ts";
 import { defaultMaxSummaryBytes } from "../../../../server/core/state/mvcc/compacted-deletes.ts";
 import { isLongRun } from "../../../support/iterations.ts";
 import { seedFromEnvironment } from "../../../support/seed.ts";
 import { prefixRange, ResumeBench } from "./resume-bench.ts";
 
-const hex = (random: Random, length: number): string =>
+const hex = (random: SeededRandom, length: number): string =>
   Array.from({ length }, () => random.below(16).toString(16)).join("");
 const words = ["billing", "cart", "search", "auth", "mail", "ledger", "media", "geo", "feed", "orders"];
-const word = (random: Random): string => words[random.below(words.length)] as string;
+const word = (random: SeededRandom): string => words[random.below(words.length)] as string;
 
 interface Layout {
   /** Quiet and busy services alternate. */
-  readonly service: (index: number, random: Random) => string;
-  readonly other: (random: Random) => string;
+  readonly service: (index: number, random: SeededRandom) => string;
+  readonly other: (random: SeededRandom) => string;
   /** Whether the other keys may have a sibling that stays. */
   readonly hasSiblings?: boolean;
   /** Whether all other keys are deleted. Otherwise a tenth stays. */

@@ -2,7 +2,7 @@
 // streams. Each must receive the events of the naive history exactly once, in order and in complete revisions, or be
 // cancelled with the compact revision.
 import assert from "node:assert/strict";
-import type { Random } from "../../../../lib/seeded-random.ts";
+import type { SeededRandom } from "../../../../lib/seeded-random.ts";
 import { Event, Event_EventType, KeyValue } from "../../../../proto/gen/mvccpb/kv.ts";
 import type { StateMachine } from "../../../../server/core/state/state-machine.ts";
 import { WatchHub } from "../../../../server/core/watch/watch-hub.ts";
@@ -59,13 +59,13 @@ export const tightLimits: WatchLimits = {
 export class WatchChecker {
   readonly store: StoreChecker;
   readonly counts = { events: 0, compacted: 0, progress: 0, blocked: 0 };
-  readonly #random: Random;
+  readonly #random: SeededRandom;
   readonly #limits: WatchLimits;
   #hub: WatchHub;
   #hasWork = false;
   #clients: Client[] = [];
 
-  constructor(random: Random, limits: WatchLimits = tightLimits, keys?: readonly string[]) {
+  constructor(random: SeededRandom, limits: WatchLimits = tightLimits, keys?: readonly string[]) {
     this.store = new StoreChecker(random.fork("store"), keys);
     this.#random = random.fork("watch");
     this.#limits = limits;

@@ -1,7 +1,7 @@
 // Requests for the cost fuzzer. A plan is a few numbers that expand into a request of up to the size limit, so that a
 // mutation changes the request's structure rather than single bytes.
 import { gzipSync } from "node:zlib";
-import type { Random } from "../../../../lib/seeded-random.ts";
+import type { SeededRandom } from "../../../../lib/seeded-random.ts";
 import { type FieldShape, messageShapes, methodShapes } from "../../../../proto/gen/descriptors.ts";
 import { methodAt } from "../../../../server/services/gateway/gateway-paths.ts";
 import { frame } from "../raw-grpc.ts";
@@ -47,8 +47,8 @@ export interface FuzzRequest {
   readonly body: Buffer;
 }
 
-const pick = <T>(random: Random, items: readonly T[]): T => items[random.below(items.length)]!;
-const randomLevel = (random: Random) => ({ choice: random.below(60), count: pick(random, counts) });
+const pick = <T>(random: SeededRandom, items: readonly T[]): T => items[random.below(items.length)]!;
+const randomLevel = (random: SeededRandom) => ({ choice: random.below(60), count: pick(random, counts) });
 
 /** Methods that anonymous clients reach the most code of are drawn more often. */
 const paths = Object.keys(methodShapes).flatMap((path) =>
@@ -81,7 +81,7 @@ export const initialPlans: readonly Plan[] = [
   hasToken: false,
 }));
 
-export function randomPlan(random: Random): Plan {
+export function randomPlan(random: SeededRandom): Plan {
   return {
     carrier: pick(random, carriers),
     path: pick(random, paths),
@@ -93,7 +93,7 @@ export function randomPlan(random: Random): Plan {
 }
 
 /** Changes one property, or one level. The carrier stays. */
-export function mutate(random: Random, plan: Plan): Plan {
+export function mutate(random: SeededRandom, plan: Plan): Plan {
   const key = pick(random, ["path", "filler", "length", "hasToken", "levels", "levels", "levels"] as const);
   if (key !== "levels") return { ...plan, [key]: randomPlan(random)[key] };
   const levels = [...plan.levels];

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
-import type { Logger } from "../../../../lib/log/logger.ts";
+import type { StructuredLogger } from "../../../../lib/log/logger.ts";
 import type { RunningMember } from "../../../../server/server.ts";
 import { WireClient } from "../../../compat/conformance/wire-client.ts";
 import { freePorts } from "../../../support/free-ports.ts";
@@ -33,7 +33,7 @@ class ClusterMember {
   }
 
   async start(initial: readonly ClusterMember[], state: "new" | "existing"): Promise<void> {
-    const logger: Logger = { log: (_, message) => this.messages.push(message), child: () => logger };
+    const logger: StructuredLogger = { log: (_, message) => this.messages.push(message), child: () => logger };
     const flags = [
       ...["--name", this.name, "--listen-peer-urls", this.peerUrl, "--initial-advertise-peer-urls", this.peerUrl],
       ...["--initial-cluster", initial.map(({ name, peerUrl }) => `${name}=${peerUrl}`).join(",")],

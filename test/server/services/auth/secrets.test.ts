@@ -5,7 +5,7 @@ import { generateKeyPairSync } from "node:crypto";
 import { readdirSync, readFileSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
-import type { Logger } from "../../../../lib/log/logger.ts";
+import type { StructuredLogger } from "../../../../lib/log/logger.ts";
 import { startMember } from "../../../../server/server.ts";
 import { resolveConfig } from "../../../../tools/cli/serve/resolve-config.ts";
 import { WireClient } from "../../../compat/conformance/wire-client.ts";
@@ -14,7 +14,7 @@ import { tempDir } from "../../../support/temp-dir.ts";
 /** Starts a member and a client that record all logs and responses. */
 async function open(t: TestContext, dataDir: string, flags: readonly string[]) {
   const lines: string[] = [];
-  const logger: Logger = {
+  const logger: StructuredLogger = {
     log: (level, message, fields) => lines.push(`${level} ${message} ${JSON.stringify(fields, withNumbers)}`),
     child: () => logger,
   };

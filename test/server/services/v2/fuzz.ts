@@ -2,17 +2,17 @@
 // response.
 import assert from "node:assert/strict";
 import { Agent, request as httpRequest } from "node:http";
-import { createRandom, type Random } from "../../../../lib/seeded-random.ts";
+import { createRandom, type SeededRandom } from "../../../../lib/seeded-random.ts";
 import { type Request, type Result, TreeModel } from "./tree-model.ts";
 
 const names = ["a", "b", "a-b", "_hidden", "ä"];
 const values = ["", "1", "2"];
 
-function pick<T>(random: Random, from: readonly T[]): T {
+function pick<T>(random: SeededRandom, from: readonly T[]): T {
   return from[random.below(from.length)] as T;
 }
 
-function drawRequest(random: Random): Request {
+function drawRequest(random: SeededRandom): Request {
   const depth = random.below(4);
   const path = Array.from({ length: depth }, () => `/${pick(random, names)}`).join("");
   const method = pick(random, ["GET", "PUT", "PUT", "PUT", "DELETE"] as const);
@@ -48,7 +48,7 @@ interface NodeJson {
 
 export class KeysFuzzer {
   readonly #endpoint: URL;
-  readonly #random: Random;
+  readonly #random: SeededRandom;
   readonly #agent = new Agent({ keepAlive: true, maxSockets: 20 });
   readonly #model = new TreeModel();
 

@@ -1,4 +1,4 @@
-// Records the sessions from etcd 3.5, the last version with `/v2/`. Run `node dist/test/server/services/v2/record.js`
+// Records the sessions from etcd 3.5, the last version with `/v2/`. Run `node test/server/services/v2/record.ts`
 // with etcd on PATH or in $QUORATE_ETCD_DIR.
 import { freePorts } from "../../../support/free-ports.ts";
 import { programPath } from "../../../support/requirements.ts";

@@ -43,7 +43,7 @@ test("/v2/keys", async (t) => {
       assert.deepEqual(
         recorded[session.name]?.map(({ line }) => line),
         session.lines,
-        "not recorded in this form; run record.js",
+        "not recorded in this form; run record.ts",
       );
       const aside = session.aside?.fields ?? [];
       const found = answers.flatMap((answer, index) =>

@@ -1,6 +1,6 @@
 // Generates seeded requests for every RPC from the protobuf descriptors, and corrupts many of them.
 import { BinaryWriter, WireType } from "@bufbuild/protobuf/wire";
-import type { Random } from "../../../../lib/seeded-random.ts";
+import type { SeededRandom } from "../../../../lib/seeded-random.ts";
 import { enumShapes, type FieldShape, messageShapes, methodShapes } from "../../../../proto/gen/descriptors.ts";
 
 export interface WireCall {
@@ -21,9 +21,9 @@ const texts = ["", "a", "root", "3.5.0", "http://127.0.0.1:1", "é", "\0"];
 /** The test client sends each message in a single frame. */
 const maxMessageBytes = 16_000;
 
-const pick = <T>(random: Random, items: readonly T[]): T => items[random.below(items.length)]!;
+const pick = <T>(random: SeededRandom, items: readonly T[]): T => items[random.below(items.length)]!;
 
-function write(writer: BinaryWriter, random: Random, { type, number }: FieldShape, depth: number): void {
+function write(writer: BinaryWriter, random: SeededRandom, { type, number }: FieldShape, depth: number): void {
   if (type in messageShapes) {
     writer.tag(number, WireType.LengthDelimited).bytes(messageOf(random, type, depth + 1));
   } else if (type === "bytes") writer.tag(number, WireType.LengthDelimited).bytes(pick(random, bytes));
@@ -33,7 +33,7 @@ function write(writer: BinaryWriter, random: Random, { type, number }: FieldShap
   else writer.tag(number, WireType.Varint).int64(pick(random, numbers));
 }
 
-function messageOf(random: Random, type: string, depth: number): Uint8Array {
+function messageOf(random: SeededRandom, type: string, depth: number): Uint8Array {
   const writer = new BinaryWriter();
   for (const field of messageShapes[type]!) {
     if (random.below(depth > 4 ? 8 : 2) !== 0) continue;
@@ -44,7 +44,7 @@ function messageOf(random: Random, type: string, depth: number): Uint8Array {
 }
 
 /** Flips bits, and deletes and inserts bytes. */
-function broken(random: Random, message: Uint8Array): Buffer {
+function broken(random: SeededRandom, message: Uint8Array): Buffer {
   let result = Buffer.from(message);
   for (let times = 1 + random.below(3); times > 0; times--) {
     const at = random.below(result.length + 1);
@@ -63,7 +63,7 @@ function broken(random: Random, message: Uint8Array): Buffer {
   return result;
 }
 
-export function createCall(random: Random): WireCall {
+export function createCall(random: SeededRandom): WireCall {
   const path = pick(random, paths);
   const message = messageOf(random, methodShapes[path]!.request, 0);
   const sent = random.below(2) === 0 ? Buffer.from(message) : broken(random, message);

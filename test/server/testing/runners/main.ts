@@ -4,6 +4,7 @@ import { spawnSync } from "node:child_process";
 import { mkdirSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { delimiter, join } from "node:path";
+import { clientPackageDir } from "../../../support/built.ts";
 import { repositoryRoot } from "../../../support/paths.ts";
 import { type Project, projects } from "./projects.ts";
 
@@ -40,7 +41,7 @@ const scratch = mkdtempSync(join(tmpdir(), "quorate-runners-"));
 let failures = 0;
 try {
   mustRun(repositoryRoot, ["npm", "pack", "--pack-destination", scratch]);
-  mustRun(join(repositoryRoot, "dist", "quorate-client"), ["npm", "pack", "--pack-destination", scratch]);
+  mustRun(clientPackageDir, ["npm", "pack", "--pack-destination", scratch]);
   const archives = readdirSync(scratch).map((name) => `./${name}`);
   writeFileSync(join(scratch, "package.json"), `{ "private": true }`);
   const packages = [...new Set(projects.flatMap((project) => project.packages))];

@@ -1,4 +1,4 @@
-// Runs the DoS test: `node dist/test/server/transport/dos/main.js [SECONDS]`.
+// Runs the DoS test: `node test/server/transport/dos/main.ts [SECONDS]`.
 import { formatTable } from "../../../bench/lib/text-table.ts";
 import { runDos } from "./run.ts";
 

@@ -2,7 +2,6 @@
 // member's memory.
 import { spawnSync } from "node:child_process";
 import { join } from "node:path";
-import { fileURLToPath } from "node:url";
 import { type Client, connect } from "../../../../sdk/index.ts";
 import { freePorts } from "../../../support/free-ports.ts";
 import { launchNode } from "../../../support/process.ts";
@@ -25,7 +24,7 @@ export interface DosReport {
   readonly logLinesPerSecond: number;
 }
 
-const attackersProgram = fileURLToPath(new URL("./attackers.js", import.meta.url));
+const attackersProgram = join(import.meta.dirname, "attackers.ts");
 const readyLine = "ready\n";
 const largeKeys = 30;
 

@@ -1,5 +1,5 @@
 // Generates seeded valid and invalid HTTP/2 frames. It is structure-aware, so most frames pass the first checks.
-import type { Random } from "../../../../lib/seeded-random.ts";
+import type { SeededRandom } from "../../../../lib/seeded-random.ts";
 import { frameFlag, frameType, settingId } from "../../../../server/transport/http2-constants.ts";
 import {
   frame,
@@ -33,16 +33,16 @@ export const createView = (tameness: number): ClientView => ({
   streamWindows: new Map(),
 });
 
-export const pick = <T>(random: Random, items: readonly T[]): T => items[random.below(items.length)]!;
+export const pick = <T>(random: SeededRandom, items: readonly T[]): T => items[random.below(items.length)]!;
 
 /** Returns true with probability 1 / (n * tameness). */
-const fatally = (random: Random, view: ClientView, n: number): boolean => random.below(n * view.tameness) === 0;
+const fatally = (random: SeededRandom, view: ClientView, n: number): boolean => random.below(n * view.tameness) === 0;
 
 const { endHeaders, endStream, padded, priority, ack } = frameFlag;
 
 const methods = ["Sync", "Later", "Fail", "Pull", "Push", "Collect", "Chat", "Nothing"];
 
-function headerList(random: Random): Headers {
+function headerList(random: SeededRandom): Headers {
   const list: [string, string][] = [
     [":method", random.below(20) === 0 ? "GET" : "POST"],
     [":scheme", "http"],
@@ -75,7 +75,7 @@ function headerList(random: Random): Headers {
   return list;
 }
 
-function headerBlock(random: Random, view: ClientView): Buffer {
+function headerBlock(random: SeededRandom, view: ClientView): Buffer {
   if (fatally(random, view, 40)) return Buffer.from(Array.from({ length: random.below(40) }, () => random.below(256)));
   const block = headerList(random).map(([name, value]) =>
     hpackLiteral(name, value, pick(random, ["none", "incremental", "incremental", "never"])),
@@ -86,7 +86,7 @@ function headerBlock(random: Random, view: ClientView): Buffer {
   return Buffer.concat(block);
 }
 
-export function openStream(random: Random, view: ClientView): Buffer {
+export function openStream(random: SeededRandom, view: ClientView): Buffer {
   const id = fatally(random, view, 40) ? random.below(60) : view.nextId;
   if (id === view.nextId) view.nextId += 2 * (1 + random.below(3));
   if (!view.streamWindows.has(id)) view.streamWindows.set(id, view.initialWindow);
@@ -116,7 +116,7 @@ export function openStream(random: Random, view: ClientView): Buffer {
   ]);
 }
 
-function body(random: Random): Buffer {
+function body(random: SeededRandom): Buffer {
   const message = grpcMessage(
     Buffer.alloc(pick(random, [0, 1, 10, 100, 3_000]), 1),
     random.below(12) === 0 ? random.below(3) : 0,
@@ -139,7 +139,7 @@ function body(random: Random): Buffer {
   }
 }
 
-export function sendData(random: Random, view: ClientView): Buffer {
+export function sendData(random: SeededRandom, view: ClientView): Buffer {
   const id = someStream(random, view);
   const stream = view.open.get(id);
   const ends = random.below(2) === 0;
@@ -152,14 +152,14 @@ export function sendData(random: Random, view: ClientView): Buffer {
 }
 
 /** Picks a stream, preferring one that is still open. */
-export function someStream(random: Random, view: ClientView): number {
+export function someStream(random: SeededRandom, view: ClientView): number {
   const usable = [...view.open].filter(([, { ended }]) => !ended).map(([id]) => id);
   if (usable.length > 0 && random.below(8) !== 0) return pick(random, usable);
   const all = [...view.open.keys()];
   return fatally(random, view, 4) ? random.below(30) : pick(random, all);
 }
 
-export function windowUpdate(random: Random, view: ClientView): Buffer {
+export function windowUpdate(random: SeededRandom, view: ClientView): Buffer {
   const id = random.below(2) === 0 ? 0 : someStream(random, view);
   const isOdd = fatally(random, view, 6) || (id !== 0 && random.below(10) === 0);
   const increment = isOdd ? pick(random, [0, 0x7fff_ffff]) : pick(random, [1, 10, 1_000, 100_000]);
@@ -168,7 +168,7 @@ export function windowUpdate(random: Random, view: ClientView): Buffer {
   return frame(frameType.windowUpdate, 0, id, uint32(increment));
 }
 
-export function changeSettings(random: Random, view: ClientView): Buffer {
+export function changeSettings(random: SeededRandom, view: ClientView): Buffer {
   if (random.below(8) === 0) return frame(frameType.settings, ack, 0);
   const id = pick(random, [...Object.values(settingId), 99]);
   const value = fatally(random, view, 3)
@@ -183,7 +183,7 @@ export function changeSettings(random: Random, view: ClientView): Buffer {
   return settings([id, value]);
 }
 
-export function unusualFrame(random: Random, view: ClientView): Buffer {
+export function unusualFrame(random: SeededRandom, view: ClientView): Buffer {
   const id = someStream(random, view);
   switch (random.below(8)) {
     case 0:
@@ -216,7 +216,7 @@ export function unusualFrame(random: Random, view: ClientView): Buffer {
 }
 
 /** Changes a few bytes, or cuts some off. */
-export function corrupt(random: Random, bytes: Buffer): Buffer {
+export function corrupt(random: SeededRandom, bytes: Buffer): Buffer {
   const damaged = Buffer.from(bytes);
   for (let i = random.below(4); i >= 0 && damaged.length > 0; i--) {
     damaged[random.below(Math.min(damaged.length, 64))] = random.below(256);

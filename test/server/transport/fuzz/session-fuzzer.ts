@@ -1,7 +1,7 @@
 // Fuzzes one connection from a seed and checks the server's output against the protocol. Turn failing seeds into named
 // tests.
 import assert from "node:assert/strict";
-import { createRandom, type Random } from "../../../../lib/seeded-random.ts";
+import { createRandom, type SeededRandom } from "../../../../lib/seeded-random.ts";
 import { respondsLater, type TransportCallContext } from "../../../../server/transport/call-context.ts";
 import { type MessageSink, type PushSource, pushTo } from "../../../../server/transport/grpc/push-source.ts";
 import { GrpcServer } from "../../../../server/transport/grpc-server.ts";
@@ -74,7 +74,7 @@ interface Waiting {
   readonly sinks: MessageSink<Uint8Array>[];
 }
 
-function createService(random: Random, waiting: Waiting) {
+function createService(random: SeededRandom, waiting: Waiting) {
   const message = (): Buffer => Buffer.alloc(pick(random, [0, 1, 100, 5_000, 16_379, 16_380, 40_000]), 9);
   return {
     sync: () => message(),
@@ -214,7 +214,7 @@ function probe(link: MemoryLink, view: ClientView): void {
   assert(isAnswered || link.goawayCode !== undefined, "an honest request was ping timed out");
 }
 
-function clientAction(random: Random, view: ClientView): Buffer {
+function clientAction(random: SeededRandom, view: ClientView): Buffer {
   const choice = random.below(20);
   // The other actions need an open stream.
   if (choice < 6 || view.open.size === 0) return openStream(random, view);
@@ -225,7 +225,7 @@ function clientAction(random: Random, view: ClientView): Buffer {
 }
 
 /** Performs a server-side event: handler progress, time passing, a blocked socket or shutdown. */
-function stepOutside(random: Random, link: MemoryLink, waiting: Waiting, kind: string): void {
+function stepOutside(random: SeededRandom, link: MemoryLink, waiting: Waiting, kind: string): void {
   const choice = random.below(12);
   if (choice < 4 && waiting.calls.length > 0) {
     const call = pick(random, waiting.calls);
@@ -243,7 +243,7 @@ function stepOutside(random: Random, link: MemoryLink, waiting: Waiting, kind: s
   link.turn();
 }
 
-function sendInPieces(random: Random, link: MemoryLink, bytes: Buffer): void {
+function sendInPieces(random: SeededRandom, link: MemoryLink, bytes: Buffer): void {
   for (let at = 0; at < bytes.length;) {
     const end = Math.min(bytes.length, at + 1 + random.below(random.below(3) === 0 ? 4 : 3_000));
     link.send(bytes.subarray(at, end));

@@ -1,4 +1,4 @@
-// An echo server for external tools: `node dist/test/server/transport/programs/serve.js URL [CERT KEY]`. Prints its URL
+// An echo server for external tools: `node test/server/transport/programs/serve.ts URL [CERT KEY]`. Prints its URL
 // and runs until terminated.
 
 import { silentLogger } from "../../../../lib/log/logger.ts";

@@ -1,5 +1,5 @@
 // A ConnectionMux with the echo service, test HTTP endpoints and an in-memory logger.
-import type { LogFields, Logger, LogLevel } from "../../../../lib/log/logger.ts";
+import type { LogFields, LogLevel, StructuredLogger } from "../../../../lib/log/logger.ts";
 import { systemClock } from "../../../../lib/time/system-clock.ts";
 import {
   ConnectionMux,
@@ -18,7 +18,7 @@ export interface LogLine {
   readonly fields: LogFields;
 }
 
-export interface MemoryLogger extends Logger {
+export interface MemoryLogger extends StructuredLogger {
   readonly lines: LogLine[];
   /** Resolves with the first past or future log line that matches. */
   until(matches: (line: LogLine) => boolean): Promise<LogLine>;

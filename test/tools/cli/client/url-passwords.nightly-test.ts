@@ -1,8 +1,7 @@
 // A URL with a password is rejected, and the password appears in no output.
 import assert from "node:assert/strict";
-import { join } from "node:path";
 import { test } from "node:test";
-import { repositoryRoot } from "../../../support/paths.ts";
+import { quorateProgram } from "../../../support/paths.ts";
 import { run } from "../../../support/process.ts";
 import { tempDir } from "../../../support/temp-dir.ts";
 
@@ -24,7 +23,7 @@ for (const command of [
   test(`${command}URL does not print the password`, async (t) => {
     for (const scheme of ["http://", ""]) {
       const args = `${command}${scheme}user:hunter2@127.0.0.1:1`.split(" ");
-      const program = join(repositoryRoot, "dist", "bin", "quorate.js");
+      const program = quorateProgram;
       const { status, stdout, stderr } = await run(process.execPath, [program, ...args], { cwd: tempDir(t) });
       assert.notEqual(status, 0);
       assert.match(stdout + stderr, /\*\*\*@127/);

@@ -22,7 +22,7 @@ const recorded = JSON.parse(
 
 test("every etcdctl command in the table has recorded output from etcd", () => {
   for (const { text } of rows)
-    assert(recorded.answers[text] !== undefined, `missing from the recording; run record.js: ${text}`);
+    assert(recorded.answers[text] !== undefined, `missing from the recording; run record.ts: ${text}`);
 });
 
 test(`output matches the recording of etcdctl ${recorded.version}`, async () => {

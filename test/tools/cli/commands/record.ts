@@ -1,4 +1,4 @@
-// Records etcdctl's results for etcdctl-rows.txt against etcd: `node dist/test/tools/cli/commands/record.js`.
+// Records etcdctl's results for etcdctl-rows.txt against etcd: `node test/tools/cli/commands/record.ts`.
 import { spawnSync } from "node:child_process";
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";

@@ -107,7 +107,7 @@ test("a reload command reports its status, and a server that it started outlives
     require("node:child_process").spawn(process.execPath, ["-e", ${JSON.stringify(server)}], options).unref();
     process.exitCode = 1;`;
   writeFileSync(join(cwd, "reload.cjs"), reload);
-  const module = new URL("../../../../tools/cli/process/program.js", import.meta.url);
+  const module = new URL("../../../../tools/cli/process/program.ts", import.meta.url);
   const main = `import { startShellCommand } from ${JSON.stringify(module)};
     const options = { environment: process.env, leftovers: "leave", warn: console.log };
     const { child, ended } = await startShellCommand("node reload.cjs", new AbortController().signal, options);

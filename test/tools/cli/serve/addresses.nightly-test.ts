@@ -111,8 +111,8 @@ function untilMembers(hosts: readonly Host[]): Promise<void> {
 }
 
 const application = `
-  const { clientOptionsFromEnv, connect } = await import("${new URL("../../../../sdk/index.js", import.meta.url)}");
-  const { Mutex } = await import("${new URL("../../../../recipes/index.js", import.meta.url)}");
+  const { clientOptionsFromEnv, connect } = await import("${new URL("../../../../sdk/index.ts", import.meta.url)}");
+  const { Mutex } = await import("${new URL("../../../../recipes/index.ts", import.meta.url)}");
   const options = clientOptionsFromEnv({ endpoints: "https://10.77.0.1:2379" }, { QUORATECTL_CONTEXT: "app.json" });
   const client = await connect(options);
   const lock = await new Mutex(client, "app/lock").acquire();
@@ -271,7 +271,7 @@ describe("IPv6", { skip: skip || (!(await hasIpv6AndMounts()) && "requires IPv6 
     const setup = `ip address flush eth0; ip address add fd00::1/64 dev eth0 nodad; ip route add default via fd00::2
       ip link add docker0 type veth peer name container; ip link set container up; ip link set docker0 up
       ip address add 172.17.0.1/16 dev docker0; mount --bind hosts /etc/hosts`;
-    const urlOf = (path: string): URL => new URL(`../../../../${path}.js`, import.meta.url);
+    const urlOf = (path: string): URL => new URL(`../../../../${path}.ts`, import.meta.url);
     const script = `
       const { resolveConfig } = await import("${urlOf("tools/cli/serve/resolve-config")}");
       const { detectAddress } = await import("${urlOf("recipes/service/detect-address")}");

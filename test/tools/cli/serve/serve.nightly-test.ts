@@ -30,7 +30,7 @@ import { type LogSettings, openLogOutputs } from "../../../../tools/cli/serve/lo
 import { chooseFormat, minLevel, welcome } from "../../../../tools/cli/serve/serve.ts";
 import { freePorts } from "../../../support/free-ports.ts";
 import { freeUrls, memberFlags } from "../../../support/members.ts";
-import { quorateProgram, unbundledProgram } from "../../../support/paths.ts";
+import { quorateProgram, repositoryRoot, sourceProgram } from "../../../support/paths.ts";
 import { launchNode, type TestProcess } from "../../../support/process.ts";
 import { readyText } from "../../../support/server-under-test.ts";
 import { waitFor } from "../../../support/wait.ts";
@@ -467,7 +467,7 @@ async function modulesOf(args: readonly string[], dir: string, until?: string): 
     register,
     `import { register } from "node:module";\nregister(${JSON.stringify(pathToFileURL(hooks))});\n`,
   );
-  const { stderr } = await runProgram(process.execPath, [unbundledProgram, ...args], {
+  const { stderr } = await runProgram(process.execPath, [sourceProgram, ...args], {
     env: { NODE_OPTIONS: `--import=${pathToFileURL(register)}` },
     onStart: (child) => {
       if (until === undefined) return;
@@ -477,22 +477,20 @@ async function modulesOf(args: readonly string[], dir: string, until?: string): 
     },
   });
   assert.match(stderr, /loads file:/);
-  return stderr;
+  return stderr.replaceAll(pathToFileURL(`${repositoryRoot}/`).href, "");
 }
 
 test("client commands load no server modules, and a member loads no unused modules", async (t) => {
   const dir = scratch(t);
   const { flags, url } = await planMember(join(dir, "d"));
   const client = await modulesOf(["--endpoints", url, "--dial-timeout=1ms", "get", "a"], dir);
-  // The CLI shares a few string helpers with the server. They import nothing else from it.
-  const inServer =
-    /loads .*(\/lmdb\/|\/prom-client\/|\/yaml\/|\/dist\/tools\/(?!cli)|\/dist\/server\/(?!config|pki\/pki-paths|lib\/(byte-string|edit-distance|escape-controls|go-text|lossless-utf8|user-input)\.js)|\/dist\/recipes\/)/;
+  const inServer = /loads (.*\/(lmdb|prom-client|yaml)\/|(tools\/(?!cli)|server\/(?!config|pki\/pki-paths)|recipes\/))/;
   assert.doesNotMatch(client, inServer);
   const member = await modulesOf(flags, dir, readyText);
-  assert.match(member, /loads .*\/dist\/server\/server\.js/);
-  // A member shares a few helpers with the SDK. The check of --service-prefix needs its errors, but no client.
+  assert.match(member, /loads server\/server\.ts/);
+  // The check of --service-prefix needs the SDK's errors, but no client.
   assert.doesNotMatch(
     member,
-    /loads .*(\/yaml\/|\/dist\/sdk\/(?!(errors|version|internal\/(abort|async-context|atomic-file|backoff|clock|copies|escape-controls|heap|json-fields|loopback|own-address|pem|random|redact-url|renewable-certificate|service-prefix|shell-quote|text|transient-map|value-syntax))\.js)|\/dist\/recipes\/|\/dist\/tools\/cli\/(client|commands|printers)\/(?!parse-command|read-input|global-flags|command-error|command-description))/,
+    /loads (.*\/yaml\/|sdk\/(?!(errors|version|internal\/(copies|service-prefix))\.ts)|recipes\/|tools\/cli\/(client|commands|printers)\/(?!parse-command|read-input|global-flags|command-error|command-description))/,
   );
 });

@@ -1,4 +1,4 @@
-// Records the session with etcdctl and etcdutl against etcd: `node dist/test/tools/cli/tutorial/record.js`. Needs etcd's
+// Records the session with etcdctl and etcdutl against etcd: `node test/tools/cli/tutorial/record.ts`. Needs etcd's
 // binaries on PATH or in $QUORATE_ETCD_DIR, and takes two minutes.
 import { spawnSync } from "node:child_process";
 import { writeFileSync } from "node:fs";

@@ -27,7 +27,7 @@ test(`the tutorial's output matches etcd ${recorded.version}`, async () => {
   assert.deepEqual(
     recorded.answers.map(({ step }) => step),
     steps.map(({ text }) => text),
-    "session.txt has changed; run record.js",
+    "session.txt has changed; run record.ts",
   );
   // The output includes the server version, so report the recorded one.
   const env = { QUORATE_API_VERSION: recorded.version };

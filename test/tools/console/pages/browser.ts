@@ -4,6 +4,7 @@ import { readFileSync } from "node:fs";
 import { createRequire } from "node:module";
 import { after } from "node:test";
 import { type Browser, type BrowserContextOptions, chromium, type Page } from "playwright-core";
+import "../../../support/built.ts";
 import { findChromium } from "./chromium.ts";
 
 /** Disables background network access. */

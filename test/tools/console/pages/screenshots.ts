@@ -3,6 +3,7 @@
 import { mkdirSync } from "node:fs";
 import { join } from "node:path";
 import { chromium } from "playwright-core";
+import "../../../support/built.ts";
 import { repositoryRoot } from "../../../support/paths.ts";
 import { quorateTarget } from "../../../support/server-under-test.ts";
 import { startConsole } from "../console.ts";

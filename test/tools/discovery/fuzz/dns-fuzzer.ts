@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { decode, encode, type RecordType } from "dns-packet";
 import { silentLogger } from "../../../../lib/log/logger.ts";
-import { createRandom, type Random } from "../../../../lib/seeded-random.ts";
+import { createRandom, type SeededRandom } from "../../../../lib/seeded-random.ts";
 import { systemClock } from "../../../../lib/time/system-clock.ts";
 import { connect } from "../../../../sdk/index.ts";
 import { startTestServer } from "../../../../server/testing/index.ts";
@@ -22,7 +22,7 @@ const names = [
 ];
 const types: readonly RecordType[] = ["A", "AAAA", "SRV", "TXT", "PTR", "SOA", "NS", "AXFR"];
 
-function question(random: Random): Buffer {
+function question(random: SeededRandom): Buffer {
   const udpPayloadSize = random.below(0x1_0000);
   return encode({
     type: "query",
@@ -47,7 +47,7 @@ function question(random: Random): Buffer {
 }
 
 /** Returns a query with bytes flipped, truncated, duplicated or randomized. */
-function spoil(packet: Buffer, random: Random): Buffer {
+function spoil(packet: Buffer, random: SeededRandom): Buffer {
   let bytes = packet;
   for (let faults = random.below(4); faults >= 0; faults--) {
     const at = random.below(bytes.length + 1);

@@ -1,7 +1,7 @@
 // Discovers the initial cluster at bootstrap, from DNS SRV records or from a discovery service.
 import { existsSync } from "node:fs";
 import { join } from "node:path";
-import type { Logger } from "../../../../lib/log/logger.ts";
+import type { StructuredLogger } from "../../../../lib/log/logger.ts";
 import type { MemberConfig } from "../../../../server/config.ts";
 import { dataFiles } from "../../../../server/lib/data-files.ts";
 import { StartError } from "../../../../server/lifecycle/datadir/identity.ts";
@@ -16,7 +16,11 @@ import { clusterFromRecords } from "./srv-records.ts";
  *
  * @throws StartError
  */
-export async function discover(config: MemberConfig, discovery: Discovery, logger: Logger): Promise<MemberConfig> {
+export async function discover(
+  config: MemberConfig,
+  discovery: Discovery,
+  logger: StructuredLogger,
+): Promise<MemberConfig> {
   if (existsSync(join(config.dataDir, dataFiles.member.name, dataFiles.identity.name))) return config;
   const initialCluster =
     discovery.kind === "srv"

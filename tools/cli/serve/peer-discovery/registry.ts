@@ -4,7 +4,7 @@
 //   /_etcd/registry/TOKEN/_config/size     3
 //   /_etcd/registry/TOKEN/members/ID       name=http://10.0.1.10:2380
 
-import type { Logger } from "../../../../lib/log/logger.ts";
+import type { StructuredLogger } from "../../../../lib/log/logger.ts";
 import { type Backoff, backoffMs } from "../../../../lib/time/backoff.ts";
 import { sleep, systemClock } from "../../../../lib/time/timers.ts";
 import { AuthError, type Client, connect, type KeyValue, QuorateError } from "../../../../sdk/index.ts";
@@ -24,7 +24,11 @@ const backoff: Backoff = { initialMs: 500, maxMs: 30_000 };
  *
  * @throws StartError if the size key is missing or invalid, the cluster is full, or authentication fails.
  */
-export async function clusterFromRegistry(settings: RegistryDiscovery, own: Own, logger: Logger): Promise<string> {
+export async function clusterFromRegistry(
+  settings: RegistryDiscovery,
+  own: Own,
+  logger: StructuredLogger,
+): Promise<string> {
   await using client = await connect({ ...settings.readClientOptions(), lazy: true });
   for (let attempt = 1; ; attempt++) {
     const delayMs = Math.round(backoffMs(backoff, attempt));
@@ -44,7 +48,7 @@ export async function clusterFromRegistry(settings: RegistryDiscovery, own: Own,
   }
 }
 
-async function join(client: Client, token: string, own: Own, logger: Logger): Promise<string> {
+async function join(client: Client, token: string, own: Own, logger: StructuredLogger): Promise<string> {
   const dir = `/_etcd/registry/${token}`;
   const sizeKey = `${dir}/_config/size`;
   const size = await client.kv.get(sizeKey);

@@ -2,7 +2,7 @@
 // it outlives its TTL, and any registry server can take its next heartbeat.
 
 import { createHash } from "node:crypto";
-import type { Logger } from "../../../../lib/log/logger.ts";
+import type { StructuredLogger } from "../../../../lib/log/logger.ts";
 import { dialsOwnMachine } from "../../../../lib/net/loopback.ts";
 import type { Clock } from "../../../../lib/time/clock.ts";
 import {
@@ -57,7 +57,7 @@ export interface ConsulAgentOptions extends RegistrationOptions {
   readonly callers: Callers;
   readonly held: Pick<BlockingQueries<symbol>, "hold" | "onChanged">;
   readonly clock: Clock;
-  readonly logger: Logger;
+  readonly logger: StructuredLogger;
 }
 
 /** Covers a leader election. Clients do not retry a failed registration. */

@@ -2,7 +2,7 @@
 // these clients, so the cluster enforces RBAC and no caller acts with the registry server's own permissions.
 import { createHash } from "node:crypto";
 import type { Clock, Timer } from "../../../../lib/time/clock.ts";
-import { sleep } from "../../../../lib/time/sleep.ts";
+import { sleepUnref } from "../../../../lib/time/sleep.ts";
 import { isDenied } from "../../../../sdk/for-recipes.ts";
 import { type Client, type ClientOptions, QuorateError } from "../../../../sdk/index.ts";
 import type { HttpRequest } from "../request.ts";
@@ -71,7 +71,7 @@ export class Callers {
     const key = createHash("sha256").update(token).digest("base64");
     for (let waitedMs = 0; !this.#callers.has(key) && !this.#mayLogIn(remoteAddress); waitedMs += loginPollMs) {
       if (waitedMs >= loginWaitMs || signal.aborted) throw unavailable("too many concurrent logins; retry later");
-      await sleep(this.#options.clock, loginPollMs);
+      await sleepUnref(this.#options.clock, loginPollMs);
     }
     if (this.#isClosed) throw unavailable("server is shutting down");
     const caller = this.#callers.get(key) ?? this.#startLogin(key, token, remoteAddress);
@@ -131,7 +131,7 @@ export class Callers {
       return client;
     } catch (error) {
       await client.close();
-      if (token !== "" && isRejectedToken(error)) await sleep(clock, failedLoginDelayMs);
+      if (token !== "" && isRejectedToken(error)) await sleepUnref(clock, failedLoginDelayMs);
       throw error;
     }
   }

@@ -1,10 +1,10 @@
 // Consul's API under /v1/: the catalog and health endpoints, and the routes of the optional features.
 
 import { hostname } from "node:os";
-import type { Logger } from "../../../../lib/log/logger.ts";
+import type { StructuredLogger } from "../../../../lib/log/logger.ts";
 import { createSampledLogger } from "../../../../lib/log/sampled-logger.ts";
 import { dialsOwnMachine } from "../../../../lib/net/loopback.ts";
-import type { Random } from "../../../../lib/seeded-random.ts";
+import type { SeededRandom } from "../../../../lib/seeded-random.ts";
 import type { Clock } from "../../../../lib/time/clock.ts";
 import type { LocalHost } from "../../local-host.ts";
 import type { RegistryView } from "../../registry-view.ts";
@@ -33,14 +33,14 @@ export interface ConsulFeatures extends Omit<CallersOptions, "clock"> {
 
 export interface ConsulApiOptions {
   readonly features: ConsulFeatures | undefined;
-  readonly logger: Logger;
+  readonly logger: StructuredLogger;
   readonly view: RegistryView;
   readonly localHost: LocalHost;
   readonly datacenter: string;
   readonly held: BlockingQueries<Subject | symbol>;
   readonly recent: ResponseCache;
   readonly clock: Clock;
-  readonly random: Random;
+  readonly random: SeededRandom;
 }
 
 /**
@@ -199,7 +199,7 @@ const rejectAll = (path: string, status: number, message: string): Route => ({
 });
 
 /** The rejection is logged, because some clients continue unregistered and log nothing. */
-const disabledAgentRoutes = (logger: Logger): readonly Route[] =>
+const disabledAgentRoutes = (logger: StructuredLogger): readonly Route[] =>
   ["/v1/agent/service/", "/v1/agent/check/", "/v1/agent/health/", "/v1/agent/services", "/v1/agent/checks"].map(
     (path) => ({
       path,

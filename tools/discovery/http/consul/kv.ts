@@ -1,7 +1,7 @@
 // Consul's KV reads. Each request reads and watches the cluster as its caller, so nothing is cached across users.
 
-import type { Logger } from "../../../../lib/log/logger.ts";
-import type { Random } from "../../../../lib/seeded-random.ts";
+import type { StructuredLogger } from "../../../../lib/log/logger.ts";
+import type { SeededRandom } from "../../../../lib/seeded-random.ts";
 import type { Clock } from "../../../../lib/time/clock.ts";
 import { isDenied } from "../../../../sdk/for-recipes.ts";
 import { bytesCodec, QuorateError } from "../../../../sdk/index.ts";
@@ -29,8 +29,8 @@ export interface ConsulKvOptions {
   readonly callers: Callers | undefined;
   readonly held: Pick<BlockingQueries<symbol>, "hold" | "onChanged">;
   readonly clock: Clock;
-  readonly random: Random;
-  readonly logger: Logger;
+  readonly random: SeededRandom;
+  readonly logger: StructuredLogger;
 }
 
 /** No range has this index, so a client notices when its key starts to be served. */
@@ -184,7 +184,7 @@ export class ConsulKv {
   }
 }
 
-const waitMsOf = (query: URLSearchParams, random: Random): number =>
+const waitMsOf = (query: URLSearchParams, random: SeededRandom): number =>
   query.has("recurse") && query.get("wait") === "55s" ? springWaitMs : parseWaitMs(query.get("wait"), random.next());
 
 const servedKey = (key: string, served: readonly string[]): Ranges =>

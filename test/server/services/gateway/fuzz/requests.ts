@@ -1,6 +1,6 @@
 // Generates seeded HTTP requests from the protobuf descriptors, and corrupts most of them.
 
-import type { Random } from "../../../../../lib/seeded-random.ts";
+import type { SeededRandom } from "../../../../../lib/seeded-random.ts";
 import { enumShapes, type FieldShape, messageShapes, methodShapes } from "../../../../../proto/gen/descriptors.ts";
 import { gatewayMethods } from "../../../../../server/services/gateway/gateway-paths.ts";
 
@@ -52,9 +52,9 @@ const methods = ["POST", "POST", "POST", "POST", "POST", "POST", "POST", "GET", 
 const spared = new Set(["auth/enable", "maintenance/alarm", "cluster/member/add"]);
 const paths = Object.keys(gatewayMethods).filter((path) => !spared.has(path));
 
-const pick = <T>(random: Random, items: readonly T[]): T => items[random.below(items.length)]!;
+const pick = <T>(random: SeededRandom, items: readonly T[]): T => items[random.below(items.length)]!;
 
-function fieldValue(random: Random, { type }: FieldShape, depth: number): string {
+function fieldValue(random: SeededRandom, { type }: FieldShape, depth: number): string {
   if (random.below(20) === 0) return pick(random, ["null", "{}", "[]", "true", '"x"', "3"]);
   if (type in messageShapes) return messageOf(random, type, depth + 1);
   const names = enumShapes[type];
@@ -64,7 +64,7 @@ function fieldValue(random: Random, { type }: FieldShape, depth: number): string
   return type === "bytes" || type === "string" ? `"${pick(random, texts)}"` : pick(random, numbers);
 }
 
-function messageOf(random: Random, type: string, depth: number): string {
+function messageOf(random: SeededRandom, type: string, depth: number): string {
   const fields = messageShapes[type]!.filter(() => random.below(depth > 4 ? 8 : 2) === 0);
   const members = fields.map((field) => {
     const values = Array.from({ length: field.isRepeated === true ? random.below(4) : 1 }, () =>
@@ -77,7 +77,7 @@ function messageOf(random: Random, type: string, depth: number): string {
 }
 
 /** Corrupts the text at random. */
-function broken(random: Random, text: string): string {
+function broken(random: SeededRandom, text: string): string {
   let result = text;
   for (let times = random.below(4); times > 0; times--) {
     const at = random.below(result.length + 1);
@@ -88,7 +88,7 @@ function broken(random: Random, text: string): string {
   return result;
 }
 
-export function createRequest(random: Random): FuzzRequest {
+export function createRequest(random: SeededRandom): FuzzRequest {
   const headers = random.below(20) === 0 ? { authorization: pick(random, ["x", "Bearer ", "\xe9", "a.1"]) } : {};
   if (random.below(20) === 0) {
     const query = broken(random, pick(random, ["prefix=a", "key=a&revision=1", "prefix=%ff&revision=0", "revision=3"]));

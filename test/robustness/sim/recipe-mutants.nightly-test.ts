@@ -1,8 +1,8 @@
 // Checks that every recipe mutant that names a simulator workload is killed by its first seeds.
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { killMutants } from "../sim/mutants.ts";
-import { recipeSimMutants } from "../sim/sim-mutants.ts";
+import { killMutants } from "./mutants.ts";
+import { recipeSimMutants } from "./sim-mutants.ts";
 
 test("the simulator kills its recipe mutants", async (t) => {
   const survivors: string[] = [];

@@ -1,9 +1,9 @@
 // Every Raft mutant must be killed by a rule or by one of the first simulation seeds.
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { mutateEach } from "../../../robustness/mutation/mutate.ts";
-import { raftMutants } from "../../../robustness/mutation/raft.ts";
-import { rules } from "./rules.ts";
+import { rules } from "../../server/core/raft/rules.ts";
+import { mutateEach } from "../mutation/mutate.ts";
+import { raftMutants } from "../mutation/raft.ts";
 
 const seedsMax = 40;
 
@@ -26,8 +26,8 @@ function findByRules(tried: typeof rules): string | undefined {
 }
 
 async function findBySeeds(build: URL): Promise<string | undefined> {
-  const { Simulation }: typeof import("./simulation.ts") = await import(
-    new URL("test/server/core/raft/simulation.js", build).href
+  const { Simulation }: typeof import("../../server/core/raft/simulation.ts") = await import(
+    new URL("test/server/core/raft/simulation.ts", build).href
   );
   for (let seed = 1; seed <= seedsMax; seed++) {
     const failure = failureOf(() => new Simulation(seed).run());
@@ -41,7 +41,9 @@ const builds = mutateEach(raftMutants.map(({ name }) => name));
 for (const { name, description } of raftMutants) {
   test(`mutant ${name} is killed`, async (t) => {
     const build = builds.get(name) as URL;
-    const broken: typeof import("./rules.ts") = await import(new URL("test/server/core/raft/rules.js", build).href);
+    const broken: typeof import("../../server/core/raft/rules.ts") = await import(
+      new URL("test/server/core/raft/rules.ts", build).href
+    );
     const found = findByRules(broken.rules) ?? (await findBySeeds(build));
     assert(found !== undefined, `${description} Neither a rule nor ${seedsMax} seeds notice.`);
     t.diagnostic(found);
