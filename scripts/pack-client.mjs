@@ -12,7 +12,7 @@ if (process.argv.length > 2) {
 }
 
 const root = join(dirname(fileURLToPath(import.meta.url)), "..");
-const readme = "sdk/README.md";
+const readme = "docs/guide/README.md";
 
 const link = /\[([^\]]*)\]\((?!https?:)([^)#]+)(#[^)]*)?\)/g;
 /** Examples import each other, so a link to one copies all of them. */

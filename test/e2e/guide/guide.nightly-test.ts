@@ -64,14 +64,14 @@ describe("guide examples", { concurrency: 4 }, () => {
   }
 });
 
-test("links point to published files, and the index and its list link to every page", () => {
+test("links point to published files, and the index links to every page", () => {
   const { files } = JSON.parse(readFileSync(join(repositoryRoot, "package.json"), "utf8")) as { files: string[] };
   const isShipped = (path: string): boolean => path === "README.md" || files.some((shipped) => covers(shipped, path));
   const links = guide.flatMap((page) => linksOf(page).map((target) => ({ from: page.path, target })));
   const broken = links.filter(({ target }) => !existsSync(join(repositoryRoot, target)) || !isShipped(target));
   assert.deepEqual(broken, []);
-  const lists = guide.filter(({ path }) => /\/(README|more)\.md$/.test(path));
-  const linked = new Set([`${guideFolder}/README.md`, ...lists.flatMap(linksOf)]);
+  const index = guide.find(({ path }) => path === `${guideFolder}/README.md`)!;
+  const linked = new Set([index.path, ...linksOf(index)]);
   const unlinked = guide.map(({ path }) => path).filter((path) => !linked.has(path));
   assert.deepEqual(unlinked, []);
 });
