@@ -1,34 +1,23 @@
-// CRC-32C (Castagnoli), which etcd uses for its hashes. Node has no native implementation, so this uses slicing-by-8.
+// CRC-32C (Castagnoli), which etcd uses for its hashes.
+import { crc32c as zlibCrc32c } from "node:zlib";
 import { crcTablesFor, crcWith } from "./crc32.ts";
+
+// @types/node does not declare it yet.
+declare module "node:zlib" {
+  function crc32c(data: Uint8Array, value?: number): number;
+}
 
 const polynomial = 0x82f63b78;
 
 const tables = crcTablesFor(polynomial);
 
-/** For shorter inputs, creating a `DataView` costs more than it saves. */
-const viewFromBytes = 256;
+/** For shorter inputs, the call of zlib costs more than it saves. */
+const nativeFromBytes = 256;
 
 /** Returns the checksum of the bytes in [start, end). Pass a previous checksum as `seed` to continue it. */
 export function crc32c(bytes: Uint8Array, start = 0, end: number = bytes.length, seed = 0): number {
-  if (end - start < viewFromBytes) return crcWith(tables, bytes, start, end, seed);
-  // In a process that has transferred a buffer, V8 checks at every read whether the buffer is detached. Words need fewer reads.
-  const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
-  let c = ~seed;
-  let at = start;
-  for (; at + 8 <= end; at += 8) {
-    const low = c ^ view.getInt32(at, true);
-    const high = view.getInt32(at + 4, true);
-    c =
-      (tables[0x700 + (low & 0xff)] as number) ^
-      (tables[0x600 + ((low >>> 8) & 0xff)] as number) ^
-      (tables[0x500 + ((low >>> 16) & 0xff)] as number) ^
-      (tables[0x400 + (low >>> 24)] as number) ^
-      (tables[0x300 + (high & 0xff)] as number) ^
-      (tables[0x200 + ((high >>> 8) & 0xff)] as number) ^
-      (tables[0x100 + ((high >>> 16) & 0xff)] as number) ^
-      (tables[high >>> 24] as number);
-  }
-  return crcWith(tables, bytes, at, end, ~c);
+  if (end - start < nativeFromBytes) return crcWith(tables, bytes, start, end, seed);
+  return zlibCrc32c(bytes.subarray(start, end), seed);
 }
 
 /** Returns the checksum of two concatenated byte sequences, given their checksums and the length of the second. */
