@@ -201,13 +201,6 @@ function renameWithRetry(from: string, to: string): void {
   }
 }
 
-/**
- * Blocks are counted in units of `frsize`, which older releases of Node.js do not report. `bsize` is the preferred size of
- * a transfer. The two are equal on local file systems, but `bsize` can be 256 times as large on virtiofs.
- */
-const blockBytesOf = ({ frsize, bsize }: { readonly frsize?: number; readonly bsize: number }): number =>
-  frsize || bsize;
-
 /** Returns a disk that uses the durability primitives of `platform`. */
 export const createSystemDisk = (platform: NodeJS.Platform): Disk => ({
   makeDir,
@@ -233,11 +226,12 @@ export const createSystemDisk = (platform: NodeJS.Platform): Disk => ({
   },
   freeBytes(path) {
     const stats = statfsSync(path);
-    return stats.bavail * blockBytesOf(stats);
+    // Not `bsize`, the preferred size of a transfer, which can be 256 times as large on virtiofs.
+    return stats.bavail * stats.frsize;
   },
   totalBytes(path) {
     const stats = statfsSync(path);
-    return stats.blocks * blockBytesOf(stats);
+    return stats.blocks * stats.frsize;
   },
 });
 

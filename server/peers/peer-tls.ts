@@ -6,7 +6,7 @@ import type { ConnectionOptions, TLSSocket } from "node:tls";
 import { certificateNames } from "../transport/tls/certificate.ts";
 import { checkAllowedNames } from "../transport/tls/client-verifier.ts";
 import { certificateRejection } from "../transport/tls/rejection.ts";
-import { Revocations } from "../transport/tls/revocations.ts";
+import { presentedCertificates, Revocations } from "../transport/tls/revocations.ts";
 import type { TlsConfig } from "../transport/tls/tls-context.ts";
 import { loadAuthorities, loadKeyPair } from "../transport/tls/tls-files.ts";
 
@@ -45,7 +45,7 @@ function faultOfMember(socket: TLSSocket, config: TlsConfig, revocations: Revoca
     const leaf = new X509Certificate(socket.getPeerCertificate().raw);
     const { commonName } = certificateNames(leaf);
     const fault =
-      revocations?.check(revocations.chainOf(socket, leaf)) ??
+      revocations?.check(presentedCertificates(socket)) ??
       checkAllowedNames(leaf, commonName, { allowedCommonNames, allowedHostnames });
     return fault === undefined
       ? undefined

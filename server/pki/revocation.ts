@@ -54,7 +54,7 @@ export const keyIdOf = ({ publicKey }: X509Certificate): string =>
 
 /** Returns undefined for a certificate of another PKI, which has its own CRL. */
 export function credentialOf(certificate: X509Certificate): Credential | undefined {
-  // Despite its type, an empty subject is undefined on Node.js 20.
+  // Despite its type, an empty subject is undefined.
   if (!certificate.subject?.startsWith("O=Quorate\n")) return undefined;
   return {
     user: certificateNames(certificate).commonName,

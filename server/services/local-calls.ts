@@ -109,7 +109,6 @@ export class LocalCalls {
   ): AsyncGenerator<Uint8Array, void, undefined> {
     const method = this.#methodAt(path);
     const ended = new AbortController();
-    // Not AbortSignal.any: Node.js 20 retains its result for as long as it has a listener, even after it has aborted.
     const forwardAbort = async (): Promise<void> => {
       if (this.#pacer !== undefined) await this.#pacer.wait(caller.connection.account);
       ended.abort(caller.signal.reason);

@@ -17,15 +17,10 @@ function mockFs(t: TestContext, name: "statfsSync" | "readFileSync", replacement
   });
 }
 
-for (const [title, sizes] of [
-  ["frsize, if Node.js reports it", { bsize: mebibyte, frsize: 4096 }],
-  ["bsize otherwise", { bsize: 4096 }],
-] as const) {
-  test(`disk space is counted in units of ${title}`, (t) => {
-    mockFs(t, "statfsSync", () => ({ ...sizes, blocks: 1000, bavail: 10 }));
-    assert.deepEqual([systemDisk.freeBytes("."), systemDisk.totalBytes(".")], [40_960, 4_096_000]);
-  });
-}
+test("disk space is counted in units of frsize", (t) => {
+  mockFs(t, "statfsSync", () => ({ bsize: mebibyte, frsize: 4096, blocks: 1000, bavail: 10 }));
+  assert.deepEqual([systemDisk.freeBytes("."), systemDisk.totalBytes(".")], [40_960, 4_096_000]);
+});
 
 const limit = `${400 * mebibyte}\n`;
 const stat = `cache 0\nhierarchical_memory_limit ${limit}`;

@@ -6,7 +6,7 @@ import type { TLSSocket } from "node:tls";
 import type { ClientCertificate } from "../call-context.ts";
 import { certificateNames, isIssuedBy } from "./certificate.ts";
 import { type CertificateProblem, certificateRejection, type Rejection } from "./rejection.ts";
-import type { Revocations } from "./revocations.ts";
+import { presentedCertificates, type Revocations } from "./revocations.ts";
 
 export interface ClientRules {
   /** Whether the client must present a certificate signed by a trusted CA. */
@@ -25,7 +25,7 @@ export type ClientVerification =
   | {
       readonly kind: "accepted";
       readonly certificate: ClientCertificate | undefined;
-      /** The client's certificate, followed by its issuers if there is a CRL. */
+      /** The client's certificate, followed by the others that it sent if there is a CRL. */
       readonly chain: readonly X509Certificate[];
     }
   | {
@@ -37,7 +37,6 @@ export type ClientVerification =
 
 const maxLoggedNameLength = 128;
 
-/** Call this only once per connection: on Node.js 22, reading the client's chain can remove it from the socket. */
 export function verifyClient(socket: TLSSocket, rules: ClientRules): ClientVerification {
   if (!rules.isCertificateRequired) return { kind: "accepted", certificate: undefined, chain: [] };
   const { raw } = socket.getPeerCertificate();
@@ -45,7 +44,7 @@ export function verifyClient(socket: TLSSocket, rules: ClientRules): ClientVerif
   try {
     const leaf = new X509Certificate(raw);
     // The other certificates of an untrusted client are never read.
-    const chain = (socket.authorized ? rules.revocations?.chainOf(socket, leaf) : undefined) ?? [leaf];
+    const chain = socket.authorized && rules.revocations !== undefined ? presentedCertificates(socket) : [leaf];
     const certificate = certificateNames(leaf);
     const fault: CertificateProblem | undefined = socket.authorized
       ? (rules.revocations?.check(chain) ?? checkAllowedNames(leaf, certificate.commonName, rules))

@@ -1,6 +1,6 @@
 // The certificates that a CRL file revokes, directly or through the CA that issued them.
-import { X509Certificate } from "node:crypto";
-import type { DetailedPeerCertificate, PeerCertificate, TLSSocket } from "node:tls";
+import type { X509Certificate } from "node:crypto";
+import type { TLSSocket } from "node:tls";
 import { startThread } from "../../../lib/process/system-thread.ts";
 import { authoritiesOf, isIssuedBy, issuerKey, normalizeSerial } from "./certificate.ts";
 import type { CrlResult, ParsedCrl } from "./crl-worker.ts";
@@ -8,8 +8,6 @@ import type { CertificateProblem } from "./rejection.ts";
 
 export class Revocations {
   readonly #lists: readonly ParsedCrl[];
-  readonly #trusted: readonly X509Certificate[];
-  readonly #hasCycle: boolean;
   /** Revoked certificates of the CA file. A client need not send these, so its chain alone does not show them. */
   readonly #authorities = new Set<X509Certificate>();
 
@@ -27,36 +25,11 @@ export class Revocations {
   private constructor(lists: readonly ParsedCrl[], ca: Buffer | undefined) {
     this.#lists = lists;
     const authorities = authoritiesOf(ca);
-    this.#trusted = authorities;
-    this.#hasCycle = hasCycle(authorities);
     for (const authority of authorities) if (this.#isListed(authority)) this.#authorities.add(authority);
     // The iteration also visits the entries that it adds.
     for (const revoked of this.#authorities) {
       for (const authority of authorities) if (isIssuedBy(authority, revoked)) this.#authorities.add(authority);
     }
-  }
-
-  /**
-   * Returns the certificates to check for a peer whose handshake was verified, leaf first.
-   *
-   * `getPeerCertificate(true)` links certificates by name, so a namesake can hide the CA that verified the handshake. Its
-   * chain is therefore used only as far as it is valid. `getPeerX509Certificate` has all that the peer sent, but is the last
-   * resort, because it leaks them on Node.js 22 (test/compat/upstream/node-tls-peer-x509-leaks-chain.sh).
-   */
-  chainOf(socket: TLSSocket, leaf: X509Certificate): X509Certificate[] {
-    const chain = [leaf];
-    let linked: PeerCertificate & Partial<DetailedPeerCertificate> = socket.getPeerCertificate(!this.#hasCycle);
-    while (linked.issuerCertificate !== undefined && linked.issuerCertificate !== linked) {
-      linked = linked.issuerCertificate;
-      const issuer = new X509Certificate(linked.raw);
-      if (!issuer.ca || !isValidIssuer(issuer, chain.at(-1)!)) break;
-      chain.push(issuer);
-    }
-    const isComplete = chain.some((certificate) => this.#trusted.some((ca) => isValidIssuer(ca, certificate)));
-    if (isComplete || this.check(chain) !== undefined) return chain;
-    for (let next = socket.getPeerX509Certificate(); next !== undefined; next = next.issuerCertificate)
-      chain.push(next);
-    return chain;
   }
 
   /** Returns a problem if any certificate of `chain` is revoked, or was issued by a revoked CA of the CA file. */
@@ -79,15 +52,14 @@ export class Revocations {
   }
 }
 
-const isValidIssuer = (issuer: X509Certificate, certificate: X509Certificate): boolean =>
-  Date.parse(issuer.validFrom) <= Date.now() &&
-  Date.now() < Date.parse(issuer.validTo) &&
-  isIssuedBy(certificate, issuer);
-
-/** Whether CAs have certified each other. `getPeerCertificate(true)` expects that their issuers lead to a root. */
-function hasCycle(authorities: readonly X509Certificate[]): boolean {
-  const issued = authorities.filter((ca) => !ca.checkIssued(ca) && authorities.some((other) => ca.checkIssued(other)));
-  return issued.length > 0 && (issued.length === authorities.length || hasCycle(issued));
+/**
+ * Returns the certificates that the peer sent, leaf first. `getPeerCertificate(true)` is not safe here: it links
+ * certificates by name, so a namesake can hide the CA that verified the handshake.
+ */
+export function presentedCertificates(socket: TLSSocket): X509Certificate[] {
+  const chain: X509Certificate[] = [];
+  for (let next = socket.getPeerX509Certificate(); next !== undefined; next = next.issuerCertificate) chain.push(next);
+  return chain;
 }
 
 /** Recently parsed files, newest first. Every outgoing peer connection loads the CRL file, which rarely changes. */

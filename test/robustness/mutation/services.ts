@@ -25,9 +25,11 @@ export const servicesMutants: readonly Mutant[] = [
   },
   {
     name: "transport/namesake-hides-revoked-ca",
-    description: "An expired certificate of a revoked CA counts as the issuer of a peer's certificate.",
+    description: "A peer's issuers are linked by name, so a namesake takes the place of a revoked CA.",
     file: "server/transport/tls/revocations.ts",
-    line: "if (!issuer.ca || !isValidIssuer(issuer, chain.at(-1)!)) break;",
-    broken: "if (!issuer.ca || !isIssuedBy(chain.at(-1)!, issuer)) break;",
+    line: "for (let next = socket.getPeerX509Certificate(); next !== undefined; next = next.issuerCertificate) chain.push(next);",
+    broken: `const { raw, issuerCertificate: issuer = { raw } } = socket.getPeerCertificate(true);
+      const { X509Certificate } = process.getBuiltinModule("node:crypto");
+      chain.push(new X509Certificate(raw), new X509Certificate(issuer.raw));`,
   },
 ];

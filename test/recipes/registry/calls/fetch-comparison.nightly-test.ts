@@ -379,11 +379,7 @@ eachTarget(
             ([path, redirect]): Case => [
               `${method} ${name} ${path} ${redirect}`,
               async ({ fetch, origin }) => {
-                // The global fetch cannot resend these, so it gets them as a blob: test/compat/upstream/undici-redirect-resends-body.sh.
-                const body =
-                  /bytes|Form/.test(name) && fetch === globalThis.fetch
-                    ? await new Response(create()).blob()
-                    : create();
+                const body = create();
                 const response = await fetch(`${origin}/${path}`, { method, body, redirect, duplex: "half" });
                 return [response.status, response.redirected, await response.text()];
               },

@@ -82,7 +82,7 @@ BY_PATH(open64, "open")
 BY_PATH(mkdir, "mkdir")
 BY_PATH(rename, "rename")
 BY_PATH(unlink, "unlink")
-// Node.js 24 implements rmSync of a file with remove, whose call of unlink stays inside libc.
+// Node.js implements rmSync of a file with remove, whose call of unlink stays inside libc.
 BY_PATH(remove, "unlink")
 BY_PATH(rmdir, "rmdir")
 BY_PATH(scandir64, "readdir")

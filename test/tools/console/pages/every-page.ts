@@ -57,27 +57,6 @@ export interface Tab extends PageRow {
   readonly page: Page;
 }
 
-/** Disposes in reverse order, like `AsyncDisposableStack`, which Node.js 22 lacks. */
-class Resources implements AsyncDisposable {
-  readonly #all: AsyncDisposable[] = [];
-
-  use<T extends AsyncDisposable>(resource: T): T {
-    this.#all.push(resource);
-    return resource;
-  }
-
-  move(): Resources {
-    const moved = new Resources();
-    moved.#all.push(...this.#all.splice(0));
-    return moved;
-  }
-
-  async [Symbol.asyncDispose](): Promise<void> {
-    await using _rest = this.#all.length > 1 ? this : undefined;
-    await using _last = this.#all.pop();
-  }
-}
-
 /** Adds root, `bob` with the root role, and `ann`, whose role has no permission. */
 async function addUsers({ auth }: Client): Promise<void> {
   for (const role of ["root", "ann", "payroll-clerks"]) await auth.roles.add(role);
@@ -88,7 +67,7 @@ async function addUsers({ auth }: Client): Promise<void> {
 }
 
 /** Returns the ID of a lease. Closing the client ends the recipes. */
-async function addData(client: Client, stack: Resources): Promise<string> {
+async function addData(client: Client, stack: AsyncDisposableStack): Promise<string> {
   // The leases outlast an outage of the cluster.
   const session = await openSession(client, { ttl: "10m" });
   await new Registry(client, { session }).register({ service: "payroll", address: "10.9.8.7:80" });
@@ -126,7 +105,7 @@ export interface SiteOptions {
 }
 
 export async function openEveryPage({ canWrite = true, hasAuth = true }: SiteOptions = {}) {
-  await using stack = new Resources();
+  await using stack = new AsyncDisposableStack();
   const members = (await quorateTarget().startCluster(3)).map((member) => stack.use(member));
   const endpoints = members.map(({ endpoint }) => endpoint);
   const anonymous = stack.use(await connect(endpoints));
