@@ -67,7 +67,7 @@ export { inspectLeasedInstances, type LeasedInstance } from "./registry/catalog/
 export type { MergedInstance } from "./registry/catalog/service-instance.ts";
 export { ProbeAllowList } from "./registry/persistent/allow-list.ts";
 export { createProbe } from "./registry/persistent/probes.ts";
-export { advertisedAddress, splitAddress } from "./registry/records/address.ts";
+export { advertisedAddress } from "./registry/records/address.ts";
 export {
   checkedChecks,
   hostProbeTtlMs,

@@ -5,6 +5,7 @@
 // - `Host` names the attacker's domain if that domain was rebound to the listener's address, which makes reads same-origin.
 
 import { isIP } from "node:net";
+import { withoutBrackets } from "./host-port.ts";
 import { isLoopbackHost } from "./loopback.ts";
 
 /** The exceptions that an operator has configured. In both lists, `*` allows everything. */
@@ -142,7 +143,7 @@ export function parseOrigin(text: string): ParsedSite {
 
 /** Parses an entry of {@link AllowedSites.hosts}. A port is an error, because only the name is compared. */
 export function parseHost(text: string): ParsedSite {
-  const host = text.replace(/^\[(.*)\]$/, "$1");
+  const host = withoutBrackets(text);
   if (host === "*" || isIP(host) !== 0 || /^[\w.-]+$/.test(host)) return host;
   const expected = "* or an ASCII host name without a scheme, port, path or wildcard";
   return { expected, example: looseUrlOf(text)?.hostname || "etcd.example.com" };

@@ -3,6 +3,7 @@
 import { type IncomingHttpHeaders, type RequestOptions, request as requestHttp } from "node:http";
 import { request as requestHttps } from "node:https";
 import type { SecureContextOptions } from "node:tls";
+import { withoutBrackets } from "./host-port.ts";
 import { withLookupHints } from "./own-address.ts";
 import { serverNameOptions } from "./server-name.ts";
 
@@ -56,8 +57,7 @@ export function httpGet(endpoint: string, path: string, options: HttpGetOptions)
   const socketPath = /^unixs?:(?:\/\/)?(.+)$/.exec(endpoint)?.[1];
   const url = new URL(endpoint.includes("://") ? endpoint : `${tls === undefined ? "http" : "https"}://${endpoint}`);
   const isTls = url.protocol === "https:" || url.protocol === "unixs:";
-  const target =
-    socketPath === undefined ? { host: url.hostname.replace(/^\[(.*)\]$/, "$1"), port: url.port } : { socketPath };
+  const target = socketPath === undefined ? { host: withoutBrackets(url.hostname), port: url.port } : { socketPath };
   const { serverName, ...context } = tls ?? {};
   const allowPartialTrustChain = context.ca !== undefined;
   // With ALPN, a member that rejects the client certificate sends the reason as a response.

@@ -2,6 +2,7 @@
 
 import { type AddressInfo, isIPv6 } from "node:net";
 import { networkInterfaces } from "node:os";
+import { splitHostPort } from "../../lib/net/host-port.ts";
 import { isLoopbackHost } from "../../lib/net/loopback.ts";
 import {
   defaultRouteProbe,
@@ -13,7 +14,6 @@ import {
 } from "../../lib/net/own-address.ts";
 import { variableText } from "../../lib/text/value-syntax.ts";
 import { InvalidArgumentError } from "../../sdk/index.ts";
-import { splitAddress } from "../registry/records/address.ts";
 
 /**
  * Returns the user's choice of address: the option, or else the environment variable.
@@ -32,13 +32,13 @@ export function configuredAddress(option: string | undefined, env = process.env)
 
 /** Whether an address needs no port from a server. */
 export const isComplete = (address: string): boolean =>
-  address.startsWith("unix:") || splitAddress(address).port !== undefined;
+  address.startsWith("unix:") || splitHostPort(address).port !== undefined;
 
 /** Returns the hosts of the cluster's endpoint URLs that are on other machines. */
 export const remoteHosts = (urls: readonly string[]): readonly string[] =>
   urls
     .filter((url) => url.startsWith("http"))
-    .map((url) => splitAddress(url.replace(/^https?:\/\//, "")).host)
+    .map((url) => splitHostPort(url.replace(/^https?:\/\//, "")).host)
     .filter((host) => !isLoopbackHost(host));
 
 /**

@@ -1,6 +1,7 @@
 // The retry loop of calls to the owner of a shard. A call by name moves on to another instance. Here only one member can
 // serve the call, so it waits for the next owner instead.
 
+import { splitHostPort } from "../../lib/net/host-port.ts";
 import { backoffMs } from "../../lib/time/backoff.ts";
 import { sleep } from "../../lib/time/timers.ts";
 import { toMs } from "../../sdk/for-recipes.ts";
@@ -9,7 +10,6 @@ import { anySignal, defaultTimeoutMs } from "../internal/waiting.ts";
 import { type Attempt, type Call, isUnconnected } from "../registry/calls/attempt.ts";
 import type { Target } from "../registry/calls/destination.ts";
 import type { CallPolicy } from "../registry/calls/service-caller.ts";
-import { splitAddress } from "../registry/records/address.ts";
 
 interface Owner {
   readonly address: string | undefined;
@@ -53,7 +53,7 @@ export async function callOwner<A extends Attempt>(map: Owners, policy: CallPoli
         gone: replaced.signal,
         mayRetry: (isSent: boolean) => !isSent || mayRepeat,
       };
-      const last = await call.attempt({ address, ...splitAddress(address), ports: new Map() }, limits);
+      const last = await call.attempt({ address, ...splitHostPort(address), ports: new Map() }, limits);
       const { end, httpStatus } = last;
       const isRefused = isUnconnected(end) || (httpStatus === misdirectedStatus && !call.isStream);
       // As in a call by name, a slow or overloaded member gets no more load.

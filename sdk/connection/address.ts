@@ -1,6 +1,7 @@
 // Parses endpoint and proxy URLs.
 
 import { unescape as percentDecode } from "node:querystring";
+import { withoutBrackets } from "../../lib/net/host-port.ts";
 import { redactUrl } from "../../lib/text/redact-url.ts";
 import { splitList } from "../../lib/text/value-syntax.ts";
 import { InvalidArgumentError } from "../errors.ts";
@@ -44,7 +45,7 @@ export function parseAddress(given: string): Address {
   // `URL` drops the default port of its scheme, but the default here is 2379. The other scheme keeps that port.
   const written = parsed.port || new URL(text.replace(/^[^:]*/, isTls ? "http" : "https")).port;
   const port = written === "" ? defaultPort : Number(written);
-  const host = parsed.hostname.replace(/^\[(.*)\]$/, "$1");
+  const host = withoutBrackets(parsed.hostname);
   // The IPv6 zone selects a local interface and is not sent to the server.
   const authority = `${parsed.hostname}:${port}`;
   if (zone === undefined) return { url: `${parsed.protocol}//${authority}`, isTls, authority, target: { host, port } };
@@ -85,7 +86,7 @@ export function parseProxy(proxy: string): HttpProxy {
   const credentials = Buffer.from(`${percentDecode(url.username)}:${percentDecode(url.password)}`).toString("base64");
   return {
     url: url.origin,
-    target: { host: url.hostname.replace(/^\[(.*)\]$/, "$1"), port: Number(url.port || 80) },
+    target: { host: withoutBrackets(url.hostname), port: Number(url.port || 80) },
     authorization: url.username === "" ? undefined : `Basic ${credentials}`,
   };
 }

@@ -6,6 +6,7 @@ import { isIP } from "node:net";
 import { basename, dirname } from "node:path";
 import { buffer } from "node:stream/consumers";
 import { pipeline } from "node:stream/promises";
+import { withoutBrackets } from "../../lib/net/host-port.ts";
 import { BboltReader, CorruptFileError } from "./bbolt/file-reader.ts";
 import { DirectoryStore } from "./directory-store.ts";
 import type { Chunks, ObjectStore, S3Address, StoredFile, Verify } from "./object-store.ts";
@@ -98,7 +99,7 @@ export function parseLocation(url: string): S3Address | undefined {
   if (pathStyle !== undefined && pathStyle !== "true" && pathStyle !== "false")
     throw invalid("path-style must be true or false");
   // The AWS SDK would silently use path style in these cases.
-  const host = endpoint === undefined ? "" : new URL(endpoint).hostname.replace(/^\[|\]$/g, "");
+  const host = endpoint === undefined ? "" : withoutBrackets(new URL(endpoint).hostname);
   if (pathStyle === "false" && (isIP(host) !== 0 || !/^[a-z0-9][a-z0-9-]{1,61}[a-z0-9]$/.test(bucket)))
     throw invalid("path-style=false needs an endpoint with a host name, and a bucket name that is a DNS label");
   const isPathStyle = pathStyle === undefined ? undefined : pathStyle === "true";

@@ -1,6 +1,7 @@
 // Finds the peer URLs at which a member has probably been restarted. The result is only reported: a copy of a member's disk
 // has the same IDs and keys as the member, so only an operator can tell a move from a clone.
 import { isIP } from "node:net";
+import { joinHostPort } from "../../lib/net/host-port.ts";
 import {
   areLoopback,
   areSameUrls,
@@ -8,7 +9,6 @@ import {
   hostOf,
   isValidPeerUrl,
 } from "../core/replica/membership/peer-urls.ts";
-import { hostPort } from "../transport/listen-url.ts";
 
 /**
  * Returns undefined if nothing indicates a move.
@@ -32,6 +32,6 @@ export function movedPeerUrls(
   const [url] = registered;
   if (url === undefined || !source || hasSource(registered) || !registered.every((one) => isIP(hostOf(one))))
     return undefined;
-  const moved = [url.replace(/\/\/.*:(\d+)$/, (_, port) => `//${hostPort(source, Number(port))}`)];
+  const moved = [url.replace(/\/\/.*:(\d+)$/, (_, port) => `//${joinHostPort(source, Number(port))}`)];
   return areLoopback(moved) ? undefined : moved;
 }

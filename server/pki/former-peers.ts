@@ -2,8 +2,9 @@
 // cannot verify it and so never send a handshake. They are recognized by calling them back.
 import { once } from "node:events";
 import { createServer, type Server } from "node:net";
+import { joinHostPort } from "../../lib/net/host-port.ts";
 import { sleepUnref } from "../../lib/time/sleep.ts";
-import { hostPort, listenOptionsOf, parseListenUrl, tcpTargetsOf } from "../transport/listen-url.ts";
+import { listenOptionsOf, parseListenUrl, tcpTargetsOf } from "../transport/listen-url.ts";
 import { normalizeAddress } from "../transport/tls/certificate.ts";
 import { type EnrollmentOptions, isManagedMember } from "./enrollment-client.ts";
 
@@ -38,7 +39,7 @@ export async function findFormerPeers(options: FormerPeersOptions): Promise<stri
     await Promise.all(servers.map((server) => new Promise((resolve) => server.close(resolve))));
   }
   const ports = new Set(tcpTargetsOf(advertisedUrls).map(({ port }) => port));
-  const urls = [...callers].flatMap((host) => [...ports].map((port) => `https://${hostPort(host, port)}`));
+  const urls = [...callers].flatMap((host) => [...ports].map((port) => `https://${joinHostPort(host, port)}`));
   const areMembers = await Promise.all(urls.map((url) => isManagedMember(url, options, callbackTimeoutMs)));
   signal.throwIfAborted();
   return urls.filter((_, index) => areMembers[index]);

@@ -8,6 +8,7 @@ import { connect, createServer, type Server, type Socket } from "node:net";
 import type { TLSSocket } from "node:tls";
 import { EvictionQueue } from "../../lib/collections/eviction-queue.ts";
 import { type StructuredLogger, silentLogger } from "../../lib/log/logger.ts";
+import { joinHostPort } from "../../lib/net/host-port.ts";
 import { unmapped } from "../../lib/net/system-dual-stack.ts";
 import type { Clock } from "../../lib/time/clock.ts";
 import { systemClock } from "../../lib/time/system-clock.ts";
@@ -17,7 +18,7 @@ import type { GrpcServer } from "./grpc-server.ts";
 import type { HttpHandler } from "./http/http-handler.ts";
 import { Http1Adapter } from "./http/http1-adapter.ts";
 import { type Protocol, sniffProtocol } from "./http/protocol-sniffer.ts";
-import { boundUrl, hostPort, listenOptionsOf, parseListenUrl, peerOf, portOf } from "./listen-url.ts";
+import { boundUrl, listenOptionsOf, parseListenUrl, peerOf, portOf } from "./listen-url.ts";
 import type { ClientVerification } from "./tls/client-verifier.ts";
 import { isProbe, logRejection } from "./tls/handshake-errors.ts";
 import { HandshakeLimiter } from "./tls/handshake-limiter.ts";
@@ -441,7 +442,7 @@ export class ConnectionMux {
 }
 
 const bindingKey = (target: BindOptions): string =>
-  "path" in target ? `unix:${target.path}` : hostPort(target.host, target.port);
+  "path" in target ? `unix:${target.path}` : joinHostPort(target.host, target.port);
 
 async function bind(server: Server, target: BindOptions): Promise<void> {
   const options = { ...target, backlog: listenBacklog };

@@ -2,6 +2,7 @@
 
 import { lookup } from "node:dns/promises";
 import type { Server, Socket } from "node:net";
+import { joinHostPort, parseHostPort } from "../../lib/net/host-port.ts";
 import { bindHostOf, unmapped } from "../../lib/net/system-dual-stack.ts";
 
 export interface ListenAddress {
@@ -25,10 +26,9 @@ export function parseListenUrl(url: string): ListenAddress {
     return { isTls, target: { kind: "unix", path: authority + path } };
   }
   if (path !== "" && path !== "/") throw new Error(`invalid URL: must not contain a path, got ${url}`);
-  const parts = /^(?:\[([0-9a-fA-F:.%]+)\]|([^:[\]]*)):(\d{1,5})$/.exec(authority);
-  const port = Number(parts?.[3]);
-  if (parts === null || port > 65_535) throw new Error(`invalid URL: expected host:port, got ${url}`);
-  return { isTls, target: { kind: "tcp", host: parts[1] ?? parts[2] ?? "", port } };
+  const address = parseHostPort(authority);
+  if (address === undefined) throw new Error(`invalid URL: expected host:port, got ${url}`);
+  return { isTls, target: { kind: "tcp", ...address } };
 }
 
 export function isListenUrl(url: string): boolean {
@@ -58,14 +58,9 @@ export async function resolveListenHost(host: string): Promise<string> {
   return bindHostOf(host === "" ? host : (await lookup(host, { verbatim: false })).address);
 }
 
-/** Formats `address:port`, with brackets around an IPv6 address. */
-export function hostPort(address: string, port: number): string {
-  return address.includes(":") ? `[${address}]:${port}` : `${address}:${port}`;
-}
-
 export function peerOf({ remoteAddress, remotePort }: Socket): string {
   if (remoteAddress === undefined || remotePort === undefined) return "unknown";
-  return hostPort(unmapped(remoteAddress), remotePort);
+  return joinHostPort(unmapped(remoteAddress), remotePort);
 }
 
 /** Returns the bound port, or undefined for a Unix socket. */

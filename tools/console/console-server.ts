@@ -7,6 +7,7 @@ import { getRequestListener, type Http2Bindings, type HttpBindings } from "@hono
 import { Hono } from "hono";
 import { secureHeaders } from "hono/secure-headers";
 import type { StructuredLogger } from "../../lib/log/logger.ts";
+import { joinHostPort } from "../../lib/net/host-port.ts";
 import { bindHostOf } from "../../lib/net/system-dual-stack.ts";
 import { createHttpsServer, type KeyPairSource } from "../../lib/net/system-https.ts";
 import { PipeliningLimit } from "../../lib/net/system-pipelining.ts";
@@ -81,7 +82,7 @@ export class ConsoleServer {
   private constructor(server: Server, pipelining: PipeliningLimit, assets: Assets, options: ConsoleOptions) {
     const { host, tls, clock, logger, sessionIdleTimeoutMs = defaultSessionIdleTimeoutMs } = options;
     const { port } = server.address() as AddressInfo;
-    this.url = `${tls === undefined ? "http" : "https"}://${host.includes(":") ? `[${host}]` : host}:${port}${basePath}/`;
+    this.url = `${tls === undefined ? "http" : "https"}://${joinHostPort(host, port)}${basePath}/`;
     this.#server = server;
     this.#authenticator = new Authenticator({
       connect: (identity) => options.connect(identity),

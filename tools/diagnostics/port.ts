@@ -1,6 +1,7 @@
 // Tests whether an address accepts connections from this host.
 
 import { connect } from "node:net";
+import { withoutBrackets } from "../../lib/net/host-port.ts";
 import { withLookupHints } from "../../lib/net/own-address.ts";
 import { QuorateError } from "../../sdk/index.ts";
 
@@ -45,7 +46,7 @@ export function targetOf(url: string): Target | undefined {
   const { hostname } = new URL(text);
   // The URL parser drops the scheme's default port, so read the port from the string.
   const port = /:(\d+)\/?$/.exec(text)?.[1];
-  return { host: hostname.replace(/^\[(.*)\]$/, "$1"), port: port === undefined ? portDefault : Number(port) };
+  return { host: withoutBrackets(hostname), port: port === undefined ? portDefault : Number(port) };
 }
 
 /**

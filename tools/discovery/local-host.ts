@@ -4,6 +4,7 @@
 import { once } from "node:events";
 import { BlockList, connect, isIP, isIPv6 } from "node:net";
 import type { NetworkInterfaceInfo } from "node:os";
+import { withoutBrackets } from "../../lib/net/host-port.ts";
 import { dialsOwnMachine, familyOf, isLoopbackHost } from "../../lib/net/loopback.ts";
 import {
   defaultRouteProbe,
@@ -151,4 +152,4 @@ const parseUrls = (urls: readonly string[]): readonly URL[] =>
     .flatMap((url) => (URL.canParse(url) ? [new URL(url)] : []));
 
 const hostsOf = (urls: readonly string[]): readonly string[] =>
-  parseUrls(urls).map(({ hostname }) => hostname.replace(/^\[|\]$/g, ""));
+  parseUrls(urls).map(({ hostname }) => withoutBrackets(hostname));

@@ -1,5 +1,6 @@
 // Where a client connects to reach an endpoint with a given protocol.
 
+import { joinHostPort } from "../../../lib/net/host-port.ts";
 import type { ServiceEndpoint } from "../catalog/endpoint.ts";
 
 export type Destination = { readonly host: string; readonly port: number | undefined } | { readonly path: string };
@@ -16,6 +17,5 @@ export function destinationOf({ address, host, port, ports }: Target, portName: 
 /** Returns `host:port`, `host` or `unix:PATH`. */
 export function formatDestination(destination: Destination): string {
   if ("path" in destination) return `unix:${destination.path}`;
-  const { host, port } = destination;
-  return (host.includes(":") ? `[${host}]` : host) + (port === undefined ? "" : `:${port}`);
+  return joinHostPort(destination.host, destination.port);
 }

@@ -1,6 +1,7 @@
 // The client's view of a service's instances. Processes that share an address are merged into one endpoint.
+
+import { splitHostPort } from "../../../lib/net/host-port.ts";
 import type { KeyValue } from "../../../sdk/index.ts";
-import { splitAddress } from "../records/address.ts";
 import {
   type EndpointRecord,
   identityOf,
@@ -75,7 +76,7 @@ export function toEndpoint<M>(
   }
   // Use the oldest process, so that starting another one does not change the endpoint's identity or metadata.
   const { address, metadata, zone, ports, instance } = oldest.value;
-  const { host, port } = splitAddress(address);
+  const { host, port } = splitHostPort(address);
   const id = key.slice(instancePrefix(scope, service).length);
   const owner = id.includes("/") ? (serviceOf(scope, key) ?? service) : service;
   const sinceMs = newest.value.instance?.since?.getTime() ?? 0;

@@ -6,8 +6,9 @@ import { once } from "node:events";
 import { request as httpRequest, type IncomingMessage } from "node:http";
 import { connect as connectHttp2, type IncomingHttpHeaders } from "node:http2";
 import { request as httpsRequest } from "node:https";
-import { connect, isIP, isIPv6 } from "node:net";
+import { connect, isIP } from "node:net";
 import { type ConnectionOptions, connect as connectTls } from "node:tls";
+import { joinHostPort } from "../../../lib/net/host-port.ts";
 import { dialsOwnMachine } from "../../../lib/net/loopback.ts";
 import { serverNameOptions } from "../../../lib/net/server-name.ts";
 import { type CheckFields, describeTarget, type ProbeTarget, targetOf } from "../../registry/records/check-options.ts";
@@ -110,8 +111,6 @@ async function resolveHost(host: string): Promise<readonly string[]> {
   lookups.set(host, pending);
   return pending;
 }
-
-const joinHostPort = (host: string, port: number): string => `${isIPv6(host) ? `[${host}]` : host}:${port}`;
 
 function tlsOptions({
   check,

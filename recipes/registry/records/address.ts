@@ -1,5 +1,6 @@
 // Validation and parsing of the addresses that instances advertise.
 import { isIPv6 } from "node:net";
+import { joinHostPort } from "../../../lib/net/host-port.ts";
 import { isWildcard, listInterfaces } from "../../../lib/net/own-address.ts";
 import { redactUrl } from "../../../lib/text/redact-url.ts";
 import { InvalidArgumentError } from "../../../sdk/index.ts";
@@ -36,7 +37,7 @@ export function advertisedAddress(address: string, port: number | undefined): st
       `expected a port from 1 to 65535, got ${portText ?? port}; for an ephemeral port, use \`server.address().port\``,
     );
   }
-  return isIPv6(host) ? `[${host}]:${given}` : `${host}:${given}`;
+  return joinHostPort(host, given);
 }
 
 /** Splits an address. `host` has no brackets, and is `undefined` if it cannot be separated from the port. */
@@ -57,12 +58,4 @@ function reachable(): string {
   );
   const own = found.length === 0 ? "127.0.0.1 (loopback only)" : found.join(", ");
   return `use an address that clients can reach. This machine has ${own}`;
-}
-
-/** Splits a stored address. `port` is `undefined` if the address has none. */
-export function splitAddress(address: string): { readonly host: string; readonly port: number | undefined } {
-  const match = /^(?:\[([^\]]+)\]|([^:]*))(?::(\d{1,5}))?$/.exec(address);
-  // Several colons without brackets: an IPv6 address without a port.
-  if (match === null) return { host: address, port: undefined };
-  return { host: match[1] ?? match[2] ?? "", port: match[3] === undefined ? undefined : Number(match[3]) };
 }

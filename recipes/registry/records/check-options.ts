@@ -3,13 +3,13 @@
 
 import { validateHeaderName, validateHeaderValue } from "node:http";
 import { isIP } from "node:net";
+import { splitHostPort } from "../../../lib/net/host-port.ts";
 import { dialsOwnMachine } from "../../../lib/net/loopback.ts";
 import { toMs } from "../../../sdk/for-recipes.ts";
 import { type Duration, type DurationString, InvalidArgumentError } from "../../../sdk/index.ts";
 import { checkChoice, checkOptions } from "../../../sdk/internal/options.ts";
 import { ttlToMs } from "../../../sdk/internal/ttl.ts";
 import { reasonOf } from "../../errors.ts";
-import { splitAddress } from "./address.ts";
 
 /** Status of a check. An instance receives traffic unless one of its checks is `critical`. */
 export type CheckStatus = "passing" | "warning" | "critical";
@@ -108,7 +108,7 @@ export const needsRunOn = (check: CheckFields, address: string): boolean =>
   (check.ttl ?? check.runOn) === undefined &&
   dialsOwnMachine(targetOf(check).host) &&
   !address.startsWith("unix:") &&
-  !dialsOwnMachine(splitAddress(address).host);
+  !dialsOwnMachine(splitHostPort(address).host);
 
 /** The annotation that holds Consul's `Weights.Warning`: the weight of an instance while a check is a warning. */
 export const warningWeightAnnotation = "consulWarningWeight";
@@ -252,12 +252,12 @@ export function targetOf({ http, tcp, grpc }: CheckFields): ProbeTarget {
       throw new InvalidArgumentError("invalid check.http: expected a URL, such as http://127.0.0.1:8080/health");
     }
     const isTls = url.protocol === "https:";
-    const { host, port = isTls ? 443 : 80 } = splitAddress(url.host);
+    const { host, port = isTls ? 443 : 80 } = splitHostPort(url.host);
     return { host, port, isTls, path: url.pathname + url.search };
   }
   const [, scheme, address = "", path = ""] =
     tcp === undefined ? /^(https?:\/\/)?([^/]*)\/?(.*)$/s.exec(grpc!)! : [tcp, undefined, tcp];
-  const { host, port = 0 } = splitAddress(address);
+  const { host, port = 0 } = splitHostPort(address);
   if (host === "" || /[\s/]/.test(host) || port < 1 || port > 65_535) {
     const field = tcp === undefined ? "grpc" : "tcp";
     throw new InvalidArgumentError(`invalid check.${field}: expected host:port, got ${tcp ?? grpc}`);

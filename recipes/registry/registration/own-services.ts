@@ -1,7 +1,7 @@
 // The services of this process, by port. An entry outlives its registration, because callers notice a drain late.
 
+import { splitHostPort } from "../../../lib/net/host-port.ts";
 import { sharedState } from "../../../sdk/internal/copies.ts";
-import { splitAddress } from "../records/address.ts";
 import type { ServiceIdentity } from "../records/endpoint-record.ts";
 
 const maxEntries = 30_000;
@@ -13,7 +13,7 @@ export type PartialIdentity = Pick<ServiceIdentity, "service"> & {
 };
 
 const entryOf = ({ service, key, cluster }: PartialIdentity, address: string): string =>
-  `${splitAddress(address).port ?? address} ${key === undefined ? service : JSON.stringify([key, cluster])}`;
+  `${splitHostPort(address).port ?? address} ${key === undefined ? service : JSON.stringify([key, cluster])}`;
 
 export function addOwnService({ service, key, cluster }: ServiceIdentity, address: string): void {
   const own = entries();

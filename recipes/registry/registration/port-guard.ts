@@ -4,12 +4,12 @@ import { subscribe, unsubscribe } from "node:diagnostics_channel";
 import type { IncomingMessage, ServerResponse } from "node:http";
 import type { IncomingHttpHeaders, ServerHttp2Stream } from "node:http2";
 import type { Server, Socket } from "node:net";
+import { splitHostPort } from "../../../lib/net/host-port.ts";
 import { grpcStatus } from "../../../sdk/for-recipes.ts";
 import type { Client } from "../../../sdk/index.ts";
 import { sharedState } from "../../../sdk/internal/copies.ts";
 import { formatDestination } from "../calls/destination.ts";
 import { intentHeader, rejectionHeader, rejectionReason } from "../calls/intended-instance.ts";
-import { splitAddress } from "../records/address.ts";
 import { identityOf, type LocatedScope, portsOf } from "../records/endpoint-record.ts";
 import { isOwnService, type PartialIdentity } from "./own-services.ts";
 
@@ -80,7 +80,7 @@ class PortGuard {
     const port = this.#port;
     if (typeof port === "string") return [address, `unix:${port}`];
     const hosts = [
-      splitAddress(address ?? "localhost").host,
+      splitHostPort(address ?? "localhost").host,
       ...(isServed ? [localAddress.replace(/^::ffff:/, "")] : []),
     ];
     return [address, ...hosts.map((host) => formatDestination({ host, port }))];
@@ -114,7 +114,7 @@ const processGuards = () =>
 
 /** Returns the ports at which a registration is called. `bound` replaces that of `address`, which may be mapped to it. */
 export function calledPorts(address: string | undefined, metadata: unknown, bound?: Port): readonly Port[] {
-  const own = address?.startsWith("unix:") ? address.replace(/^unix:(\/\/)?/, "") : splitAddress(address ?? "").port;
+  const own = address?.startsWith("unix:") ? address.replace(/^unix:(\/\/)?/, "") : splitHostPort(address ?? "").port;
   return [...new Set([bound ?? own, ...portsOf(metadata).values()])].filter((port) => port !== undefined);
 }
 

@@ -1,11 +1,11 @@
 // Warns of a registration that is stored, but that callers cannot use.
 
+import { splitHostPort } from "../../../lib/net/host-port.ts";
 import { isLoopbackHost } from "../../../lib/net/loopback.ts";
 import { listInterfaces } from "../../../lib/net/own-address.ts";
 import { type Clock, type Timer } from "../../../lib/time/clock.ts";
 import { repeat } from "../../../lib/time/timers.ts";
 import type { Warn } from "../../../sdk/internal/warn.ts";
-import { splitAddress } from "../records/address.ts";
 
 const addressCheckMs = 10_000;
 
@@ -19,7 +19,7 @@ export function warnOfName(service: string, warn: Warn): void {
 
 /** Warns whenever this host loses `address`. One that it does not have now, as behind NAT, cannot be checked. */
 export function monitorAddress(clock: Clock, service: string, address: string, warn: Warn): Timer | undefined {
-  const { host } = splitAddress(address);
+  const { host } = splitHostPort(address);
   const isAssigned = () => Object.values(listInterfaces() ?? {}).some((all) => all?.some((ip) => ip.address === host));
   if (isLoopbackHost(host) || !isAssigned()) return undefined;
   let wasAssigned = true;

@@ -8,6 +8,7 @@ import { createHash } from "node:crypto";
 import { readdir, stat, utimes } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import { readFileIfExists, replaceFile } from "../../../lib/files/atomic-file.ts";
+import { splitHostPort } from "../../../lib/net/host-port.ts";
 import { type Timer } from "../../../lib/time/clock.ts";
 import { repeat, sleep, systemClock } from "../../../lib/time/timers.ts";
 import type { Codec } from "../../../sdk/index.ts";
@@ -15,7 +16,6 @@ import type { Warn } from "../../../sdk/internal/warn.ts";
 import { reasonOf } from "../../errors.ts";
 import { addressesOf, type StoredInstance } from "../catalog/endpoint.ts";
 import type { CachedEndpoints } from "../catalog/instance-list.ts";
-import { splitAddress } from "../records/address.ts";
 import { type EndpointRecord, parseEndpoint } from "../records/endpoint-record.ts";
 
 const formatVersion = 1;
@@ -160,7 +160,7 @@ export class EndpointCache<M> {
   }
 }
 
-const addressesOfRecord = ({ address, ports }: EndpointRecord) => addressesOf({ ...splitAddress(address), ports });
+const addressesOfRecord = ({ address, ports }: EndpointRecord) => addressesOf({ ...splitHostPort(address), ports });
 
 /** Returns the addresses of the cached instances, of any service, that registered after a Unix time. */
 async function addressesTakenAfter(directory: string, afterMs: number): Promise<ReadonlySet<string>> {

@@ -1,5 +1,6 @@
 // Applies --cors and --host-whitelist to HTTP requests.
 import { type AllowedSites, checkRequest, corsHeaders } from "../../../lib/net/foreign-requests.ts";
+import { withoutBrackets } from "../../../lib/net/host-port.ts";
 import { discardBody, type HttpHandler, type HttpResponse, textResponse } from "../../transport/http/http-handler.ts";
 
 export interface HttpAccess {
@@ -34,7 +35,7 @@ export function guardHttp(allowed: AllowedSites, handler: HttpHandler, hostsFlag
 export function requireListedHost(hostWhitelist: readonly string[], handler: HttpHandler): HttpHandler {
   if (hostWhitelist.length === 0 || hostWhitelist.includes("*")) return handler;
   return (request) => {
-    const host = request.host.replace(/:\d+$/, "").replace(/^\[(.*)\]$/, "$1");
+    const host = withoutBrackets(request.host.replace(/:\d+$/, ""));
     return request.connection.isTls || hostWhitelist.includes(host) ? handler(request) : unknownHost(host);
   };
 }

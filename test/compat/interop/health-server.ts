@@ -1,7 +1,7 @@
 // The `Check` method of gRPC's health service, which Go programs can call without generated code.
 import { promisify } from "node:util";
 import * as grpc from "@grpc/grpc-js";
-import { joinAddress } from "../../../tools/discovery/http/consul/origin.ts";
+import { joinHostPort } from "../../../lib/net/host-port.ts";
 
 const same = (bytes: Buffer): Buffer => bytes;
 
@@ -28,7 +28,7 @@ export interface HealthServer extends AsyncDisposable {
 export async function startHealthServer(host = "127.0.0.1"): Promise<HealthServer> {
   const server = new grpc.Server();
   const port = await promisify(server.bindAsync.bind(server))(
-    joinAddress(host, 0),
+    joinHostPort(host, 0),
     grpc.ServerCredentials.createInsecure(),
   );
   const result = { port, calls: 0, [Symbol.asyncDispose]: async () => server.forceShutdown() };

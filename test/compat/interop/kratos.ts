@@ -5,9 +5,9 @@ import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
 import { promisify } from "node:util";
 import * as grpc from "@grpc/grpc-js";
+import { joinHostPort } from "../../../lib/net/host-port.ts";
 import { Registry } from "../../../recipes/index.ts";
 import { connect } from "../../../sdk/index.ts";
-import { joinAddress } from "../../../tools/discovery/http/consul/origin.ts";
 import { mustRun } from "../../support/process.ts";
 import type { ServerUnderTest } from "../../support/server-under-test.ts";
 import { startBackground } from "./background-program.ts";
@@ -63,7 +63,7 @@ async function callSdk(
     grpc: health.port,
   };
   const metadata = { ports: { ...others, ...named } };
-  await using _ = await registry.register({ service, address: joinAddress(host, port), metadata });
+  await using _ = await registry.register({ service, address: joinHostPort(host, port), metadata });
   const { stdout } = await mustRun(program, ["kratos-call", service], { env: { ...process.env, ...env } });
   assert.deepEqual(stdout.match(/(?<=^result ).*/gm)?.sort(), ["grpc=SERVING", `http=${service}`]);
 }

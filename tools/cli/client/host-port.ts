@@ -7,7 +7,7 @@ import { badArguments } from "./command-error.ts";
 /**
  * Parses `host:port`, `[::1]:port` or `:port`. The port is required unless `defaultPort` is given. @throws CommandError
  */
-export function parseHostPort(
+export function parseAddressFlag(
   text: string,
   flag: string,
   defaultPort?: number,

@@ -12,7 +12,7 @@ import type { Command } from "../client/command.ts";
 import { badArguments } from "../client/command-error.ts";
 import { connectTo, findEndpoints, readClientOptions, reloadingTls } from "../client/connect.ts";
 import type { CommandContext } from "../client/context.ts";
-import { parseHostPort } from "../client/host-port.ts";
+import { parseAddressFlag } from "../client/host-port.ts";
 import { runService } from "../client/service.ts";
 import { readListenerTls } from "../credentials/listener-tls.ts";
 import { flag } from "../flag.ts";
@@ -47,7 +47,7 @@ async function run(context: CommandContext): Promise<void> {
   if (flags.string("user") !== "" || flags.string("auth-jwt-token") !== "") {
     throw badArguments("console does not accept --user or --auth-jwt-token: users log in from the browser");
   }
-  const { host, port } = parseHostPort(flags.string("addr"), "--addr");
+  const { host, port } = parseAddressFlag(flags.string("addr"), "--addr");
   const hostNames = readSites(flags, "allowed-hosts", parseHost);
   const tls = await chooseCertificate(context, host, hostNames);
   const endpoints = await findEndpoints(flags);

@@ -10,7 +10,7 @@ import { badArguments, CommandError, exitStatus } from "../client/command-error.
 import { findEndpoints } from "../client/connect.ts";
 import type { CommandContext } from "../client/context.ts";
 import type { FlagValues } from "../client/flag-values.ts";
-import { parseHostPort } from "../client/host-port.ts";
+import { parseAddressFlag } from "../client/host-port.ts";
 import { readPemFile } from "../client/read-input.ts";
 import { runService } from "../client/service.ts";
 import { flag } from "../flag.ts";
@@ -48,7 +48,7 @@ export const commands: readonly Command[] = [
 async function run(context: CommandContext): Promise<void> {
   context.expectAtMost(0, "gateway start takes no arguments");
   const { flags } = context;
-  const listen = parseHostPort(flags.string("listen-addr"), "--listen-addr");
+  const listen = parseAddressFlag(flags.string("listen-addr"), "--listen-addr");
   const connectTimeoutMs = flags.durationMs("connect-timeout");
   const retryDelayMs = flags.durationMs("retry-delay");
   if (retryDelayMs <= 0) throw badArguments("invalid --retry-delay: expected a positive duration, such as 1m");
@@ -89,7 +89,7 @@ async function findMembers(flags: FlagValues, timeoutMs: number) {
       exitStatus.badConnection,
     );
   }
-  return trusted.map((endpoint) => parseHostPort(endpoint.replace(/^https?:\/\//, ""), "--endpoints", defaultPort));
+  return trusted.map((endpoint) => parseAddressFlag(endpoint.replace(/^https?:\/\//, ""), "--endpoints", defaultPort));
 }
 
 /** Drops the HTTPS endpoints whose certificate is not signed by `ca` or not valid for `servername`. */
@@ -101,7 +101,7 @@ async function keepTrusted(
 ): Promise<readonly string[]> {
   const isTrusted = (endpoint: string): Promise<boolean> =>
     new Promise((resolve) => {
-      const { host, port } = parseHostPort(endpoint.replace("https://", ""), "--discovery-srv", defaultPort);
+      const { host, port } = parseAddressFlag(endpoint.replace("https://", ""), "--discovery-srv", defaultPort);
       const socket = connect({ host, port, ca, servername, allowPartialTrustChain: true });
       const end = (isValid: boolean): void => {
         timer.cancel();

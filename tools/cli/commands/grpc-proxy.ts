@@ -19,7 +19,7 @@ import { findEndpoints, readTls, reloadingTls } from "../client/connect.ts";
 import type { CommandContext } from "../client/context.ts";
 import type { FlagValues } from "../client/flag-values.ts";
 import { allowUnterminatedFlag } from "../client/global-flags.ts";
-import { parseHostPort } from "../client/host-port.ts";
+import { parseAddressFlag } from "../client/host-port.ts";
 import { namespaceOverrideOf } from "../client/namespace-override.ts";
 import { toBytes } from "../client/raw-text.ts";
 import { runService } from "../client/service.ts";
@@ -99,7 +99,7 @@ async function run(context: CommandContext): Promise<void> {
   const { flags } = context;
   rejectUnsupportedFlags(flags);
   checkTerminated(toBytes(flags.string("namespace")), namespaceOverrideOf(flags));
-  parseHostPort(flags.string("listen-addr"), "--listen-addr");
+  parseAddressFlag(flags.string("listen-addr"), "--listen-addr");
   const prefix = flags.string("resolver-prefix");
   const ttlSeconds = Number(flags.integer("resolver-ttl"));
   if (prefix !== "" && ttlSeconds < 1)

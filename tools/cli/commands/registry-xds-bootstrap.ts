@@ -7,7 +7,7 @@ import { type BootstrapOptions, envoyBootstrap, grpcBootstrap } from "../../disc
 import type { Command } from "../client/command.ts";
 import { badArguments } from "../client/command-error.ts";
 import type { FlagValues } from "../client/flag-values.ts";
-import { parseHostPort } from "../client/host-port.ts";
+import { parseAddressFlag } from "../client/host-port.ts";
 import { flag } from "../flag.ts";
 
 export const bootstrapCommand: Command = {
@@ -35,7 +35,7 @@ function bootstrapOf(flags: FlagValues): object {
   if (client !== "grpc" && client !== "envoy") {
     throw badArguments(`invalid --for: expected grpc or envoy, got "${client}"`);
   }
-  const server = parseHostPort(flags.string("xds-addr"), "--xds-addr");
+  const server = parseAddressFlag(flags.string("xds-addr"), "--xds-addr");
   if (isWildcard(server.host) || server.port === 0) {
     throw badArguments(`invalid --xds-addr: expected an address to connect to, got ${flags.string("xds-addr")}`);
   }
@@ -52,7 +52,7 @@ function bootstrapOf(flags: FlagValues): object {
     return grpcBootstrap(options);
   }
   // Envoy cannot listen on `::` if its host has no IPv6.
-  const listener = parseHostPort(flags.string("listen-addr").replace(/^:/, "0.0.0.0:"), "--listen-addr");
+  const listener = parseAddressFlag(flags.string("listen-addr").replace(/^:/, "0.0.0.0:"), "--listen-addr");
   if (isIP(listener.host) === 0) {
     throw badArguments(`invalid --listen-addr: expected an IP address, such as 0.0.0.0:10000, got ${listener.host}`);
   }

@@ -1,10 +1,10 @@
 // `registry serve`: serves the service registry over DNS, HTTP and xDS (tools/discovery).
 
 import { isIP } from "node:net";
+import { joinHostPort } from "../../../lib/net/host-port.ts";
 import { isWildcard } from "../../../lib/net/own-address.ts";
 import { systemClock } from "../../../lib/time/system-clock.ts";
 import { discoveryDescriptions } from "../../../server/lib/metrics/metric-descriptions.ts";
-import { hostPort } from "../../../server/transport/listen-url.ts";
 import type { CheckerSettings } from "../../discovery/checker-runner.ts";
 import type { DnsOptions } from "../../discovery/discovery-server.ts";
 import { canonicalDomain, defaultSkyDnsPrefix, isDomainName, isUdpPayloadSize } from "../../discovery/dns/records.ts";
@@ -18,7 +18,7 @@ import { badArguments } from "../client/command-error.ts";
 import { connectTo, findEndpoints, readClientOptions } from "../client/connect.ts";
 import type { CommandContext } from "../client/context.ts";
 import type { FlagValues } from "../client/flag-values.ts";
-import { parseHostPort } from "../client/host-port.ts";
+import { parseAddressFlag } from "../client/host-port.ts";
 import { runService } from "../client/service.ts";
 import { readListenerTls } from "../credentials/listener-tls.ts";
 import { flag } from "../flag.ts";
@@ -172,15 +172,15 @@ async function run(context: CommandContext): Promise<void> {
       logger,
     });
     if (dns !== undefined)
-      await context.out.write(`DNS server listening on ${hostPort(dns.address.host, server.dnsPort!)}\n`);
+      await context.out.write(`DNS server listening on ${joinHostPort(dns.address.host, server.dnsPort!)}\n`);
     if (http !== undefined) {
       const scheme = http.tls === undefined ? "http" : "https";
-      const url = `${scheme}://${hostPort(http.address.host, server.httpPort!)}`;
+      const url = `${scheme}://${joinHostPort(http.address.host, server.httpPort!)}`;
       await context.out.write(`Consul and Prometheus HTTP API listening on ${url}\n`);
     }
     if (xds !== undefined) {
       const suffix = xds.tls === undefined ? "" : " with TLS";
-      await context.out.write(`xDS server listening on ${hostPort(xds.address.host, server.xdsPort!)}${suffix}\n`);
+      await context.out.write(`xDS server listening on ${joinHostPort(xds.address.host, server.xdsPort!)}${suffix}\n`);
     }
     await context.out.flush();
     return {
@@ -257,7 +257,7 @@ function readHttp(context: CommandContext): HttpOptions | undefined {
   const { flags } = context;
   if (flags.string("http-addr") === "") return undefined;
   return {
-    address: parseHostPort(flags.string("http-addr"), "--http-addr"),
+    address: parseAddressFlag(flags.string("http-addr"), "--http-addr"),
     tls: readListenerTls(context),
     allowedSites: readAllowedSites(flags, "http-addr"),
   };
@@ -267,7 +267,7 @@ function readXds(context: CommandContext, http: HttpOptions | undefined): XdsOpt
   const address = context.flags.string("xds-addr");
   if (address === "") return undefined;
   // The certificate may come from a pipe, which can be read only once.
-  return { address: parseHostPort(address, "--xds-addr"), tls: http?.tls ?? readListenerTls(context) };
+  return { address: parseAddressFlag(address, "--xds-addr"), tls: http?.tls ?? readListenerTls(context) };
 }
 
 function readDns(flags: FlagValues): DnsOptions | undefined {
@@ -282,11 +282,11 @@ function readDns(flags: FlagValues): DnsOptions | undefined {
   }
   const prefix = flags.string("skydns-prefix").replace(/\/$/, "");
   return {
-    address: parseHostPort(flags.string("dns-addr"), "--dns-addr"),
+    address: parseAddressFlag(flags.string("dns-addr"), "--dns-addr"),
     domain,
     ttlSeconds: Math.min(maxTtlSeconds, Math.round(flags.durationMs("dns-ttl") / 1000)),
     maxUdpPayloadBytes,
     skydns: prefix === "" ? undefined : { prefix, domains: flags.list("skydns-domain") },
-    upstream: flags.list("upstream").map((server) => parseHostPort(server, "--upstream", dnsPort)),
+    upstream: flags.list("upstream").map((server) => parseAddressFlag(server, "--upstream", dnsPort)),
   };
 }

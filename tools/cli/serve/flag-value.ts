@@ -1,4 +1,6 @@
 // Parses flag values. The syntax is Go's, for compatibility with existing etcd scripts and configuration files.
+
+import { type HostPort, parseHostPort } from "../../../lib/net/host-port.ts";
 import { parseDurationMs, parseSizeBytes, splitList } from "../../../lib/text/value-syntax.ts";
 import type { Flag, FlagType } from "../flag.ts";
 
@@ -56,17 +58,8 @@ export function isDefault(flag: Flag, text: string): boolean {
   return JSON.stringify(parse(text)) === JSON.stringify(parse(flag.default));
 }
 
-/**
- * Parses `host:port`, `[::1]:port` or `:port`. The port is required unless `defaultPort` is given. Returns `undefined`
- * if invalid.
- */
-export function readHostPort(
-  text: string,
-  defaultPort?: number,
-): { readonly host: string; readonly port: number } | undefined {
-  const parts = /^(?:\[([0-9a-fA-F:.%]+)\]|([^:[\]/]*))(?::(\d{1,5}))?\/?$/.exec(text);
-  const port = parts?.[3] === undefined ? defaultPort : Number(parts[3]);
-  if (parts === null || port === undefined || port > 65_535) return undefined;
-  const host = parts[1] ?? parts[2] ?? "";
-  return { host: host === "" && defaultPort === undefined ? "::" : host, port };
+/** Like {@link parseHostPort}, but accepts a final slash. Without `defaultPort`, an empty host means every interface. */
+export function readHostPort(text: string, defaultPort?: number): HostPort | undefined {
+  const address = parseHostPort(text.replace(/\/$/, ""), defaultPort);
+  return address?.host === "" && defaultPort === undefined ? { ...address, host: "::" } : address;
 }

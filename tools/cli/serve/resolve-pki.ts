@@ -5,11 +5,12 @@ import { existsSync } from "node:fs";
 import { isIP, isIPv6 } from "node:net";
 import { networkInterfaces } from "node:os";
 import { join, resolve } from "node:path";
+import { joinHostPort, withoutBrackets } from "../../../lib/net/host-port.ts";
 import { defaultRouteProbe, isIpv6Only, sourceAddress } from "../../../lib/net/own-address.ts";
 import type { MemberConfig } from "../../../server/config.ts";
 import { parseJoinToken } from "../../../server/pki/join-token.ts";
 import { caDirOf, caFileOf, leafFileOf } from "../../../server/pki/pki-paths.ts";
-import { hostPort, isListenUrl, tcpTargetsOf } from "../../../server/transport/listen-url.ts";
+import { isListenUrl, tcpTargetsOf } from "../../../server/transport/listen-url.ts";
 import { normalizeAddress } from "../../../server/transport/tls/certificate.ts";
 import { readTextFile } from "../client/read-input.ts";
 import { flagsByName } from "./flags-table.ts";
@@ -62,7 +63,7 @@ export async function resolvePki(given: readonly Setting[], isInit: boolean): Pr
   const defaults = {
     ...urls,
     // Name the member after its peer address, which is unique in the cluster, unlike "default".
-    name: peer === undefined ? "default" : peer.port === 2380 ? peer.host : hostPort(peer.host, peer.port),
+    name: peer === undefined ? "default" : peer.port === 2380 ? peer.host : joinHostPort(peer.host, peer.port),
     "data-dir": dataDir,
     "rejoin-file": join(dir, "rejoin.json"),
     "cert-file": leafFileOf(dir, "server"),
@@ -164,15 +165,15 @@ async function defaultUrls(table: SettingsTable): Promise<{ [flag: string]: stri
   const first = (name: string) => (table.setting(name) === undefined ? undefined : tcpTargets(table.list(name))[0]);
   const hostOf = ({ listen, advertise }: (typeof sides)[number]): string | undefined =>
     [first(advertise)?.host, first(listen)?.host].find((host) => host && host !== "0.0.0.0" && host !== "::");
-  const explicit = table.string("advertise-host").replace(/^\[(.*)\]$/, "$1");
+  const explicit = withoutBrackets(table.string("advertise-host"));
   const common = explicit || (hostOf(sides[0]) ?? (await detectAddress(tcpTargets(table.list("join"))[0]?.host)));
   const urls: { [flag: string]: string } = {};
   for (const side of sides) {
     const host = explicit || (hostOf(side) ?? common);
     const port = (first(side.listen) ?? first(side.advertise))?.port ?? side.port;
     const listenHost = /^(localhost|127(\.\d+){3}|::1)$/.test(host) ? host : isIPv6(host) ? "::" : "0.0.0.0";
-    if (table.setting(side.listen) === undefined) urls[side.listen] = `https://${hostPort(listenHost, port)}`;
-    if (table.setting(side.advertise) === undefined) urls[side.advertise] = `https://${hostPort(host, port)}`;
+    if (table.setting(side.listen) === undefined) urls[side.listen] = `https://${joinHostPort(listenHost, port)}`;
+    if (table.setting(side.advertise) === undefined) urls[side.advertise] = `https://${joinHostPort(host, port)}`;
   }
   return urls;
 }

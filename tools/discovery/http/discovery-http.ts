@@ -3,7 +3,7 @@
 import { randomInt } from "node:crypto";
 import { setMaxListeners } from "node:events";
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from "node:http";
-import { type AddressInfo, isIPv6, type Socket } from "node:net";
+import { type AddressInfo, type Socket } from "node:net";
 import type { StructuredLogger } from "../../../lib/log/logger.ts";
 import {
   type AllowedSites,
@@ -12,6 +12,7 @@ import {
   corsHeaders,
   noOtherSites,
 } from "../../../lib/net/foreign-requests.ts";
+import { joinHostPort } from "../../../lib/net/host-port.ts";
 import { bindHostOf, unmapped } from "../../../lib/net/system-dual-stack.ts";
 import { createHttpsServer, type KeyPairSource } from "../../../lib/net/system-https.ts";
 import { PipeliningLimit } from "../../../lib/net/system-pipelining.ts";
@@ -218,7 +219,7 @@ function toHttpRequest(request: IncomingMessage, query: URLSearchParams, signal:
     headers,
     signal,
     remoteAddress: unmapped(socket.remoteAddress ?? ""),
-    localAddress: `${isIPv6(local) ? `[${local}]` : local}:${socket.localPort}`,
+    localAddress: joinHostPort(local, socket.localPort),
     readJson: () => readJson(request),
   };
 }

@@ -1,6 +1,7 @@
 // Prometheus HTTP service discovery. Prometheus rejects the whole list if it has an unknown field or a label value that
 // is not a string.
 
+import { joinHostPort } from "../../../lib/net/host-port.ts";
 import { fieldsOf } from "../../../lib/text/json-fields.ts";
 import { type Instance, isPort } from "../instance.ts";
 import type { RegistryView } from "../registry-view.ts";
@@ -67,7 +68,7 @@ function toGroup(instance: Instance): TargetGroup | undefined {
   if (typeof path === "string" && path.startsWith("/")) found.push(["__metrics_path__", path]);
   if (scheme === "http" || scheme === "https") found.push(["__scheme__", scheme]);
   return {
-    targets: [`${host.includes(":") ? `[${host}]` : host}:${scraped}`],
+    targets: [joinHostPort(host, scraped)],
     labels: Object.fromEntries(found) as TargetGroup["labels"],
   };
 }

@@ -1,6 +1,7 @@
 // The gateway's backends, with health tracking and least-connections load balancing.
+
+import { joinHostPort } from "../../../lib/net/host-port.ts";
 import type { Clock, Timer } from "../../../lib/time/clock.ts";
-import { hostPort } from "../../../server/transport/listen-url.ts";
 
 /** A member's address and health. */
 export interface Remote {
@@ -27,7 +28,7 @@ export interface RemoteListOptions {
   readonly onChange: (remote: Remote) => void;
 }
 
-export const remoteName = ({ host, port }: Pick<Remote, "host" | "port">): string => hostPort(host, port);
+export const remoteName = ({ host, port }: Pick<Remote, "host" | "port">): string => joinHostPort(host, port);
 
 export class RemoteList {
   readonly #options: RemoteListOptions;

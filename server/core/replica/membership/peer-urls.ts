@@ -1,5 +1,7 @@
 // Detects peer URLs with which a new member could never exchange messages with the existing ones. Adding such a voter
 // to a single member would cost the quorum, and with it the means to undo the change.
+
+import { withoutBrackets } from "../../../../lib/net/host-port.ts";
 import { dialsOwnMachine } from "../../../../lib/net/loopback.ts";
 import type { Member } from "../../state/cluster/member-codec.ts";
 
@@ -18,7 +20,7 @@ export const isValidPeerUrl = (url: string): boolean =>
 export const defaultPeerUrls = "http://localhost:2380";
 
 export const hostOf = (url: string): string =>
-  /^https?:/.test(url) && URL.canParse(url) ? new URL(url).hostname.replace(/^\[|\]$/g, "") : "localhost";
+  /^https?:/.test(url) && URL.canParse(url) ? withoutBrackets(new URL(url).hostname) : "localhost";
 
 /** Whether the URLs can be dialed only from the machine that listens on them. */
 export const areLoopback = (urls: readonly string[]): boolean => urls.every((url) => dialsOwnMachine(hostOf(url)));

@@ -34,7 +34,7 @@ export interface RevisionBlock {
 const fullBytes = 3960;
 const maxFixedRecordBytes = 5 * maxVarintBytes + 3;
 
-/** An address without a valid port is returned whole, with port 0. */
+/** Unlike `splitHostPort`, this loses nothing: an address without a valid port is returned whole, with port 0. */
 function splitAddress(address: string): { readonly host: string; readonly port: number } {
   const [, host = address, port = "0"] = /^(.*):([1-9]\d{0,4})$/.exec(address) ?? [];
   return Number(port) <= 0xffff ? { host, port: Number(port) } : { host: address, port: 0 };

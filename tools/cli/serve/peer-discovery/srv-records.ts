@@ -1,6 +1,7 @@
 // Discovers peers from etcd's DNS SRV records: `_etcd-server-ssl._tcp.DOMAIN` (TLS) and `_etcd-server._tcp.DOMAIN`
 // (plaintext).
 import { lookup, resolveSrv } from "node:dns/promises";
+import { withoutBrackets } from "../../../../lib/net/host-port.ts";
 import type { MemberConfig } from "../../../../server/config.ts";
 import { StartError } from "../../../../server/lifecycle/datadir/identity.ts";
 import type { SrvDiscovery } from "./settings.ts";
@@ -73,7 +74,7 @@ async function urlsIn(name: string, scheme: string, service: NameService): Promi
 /** Returns comparable forms (scheme, host, port) of a URL: one for its host and one for each resolved address. */
 async function addressesOf(url: string, { addresses }: NameService): Promise<readonly string[]> {
   const { protocol, hostname, port } = new URL(url);
-  const host = hostname.replace(/^\[|\]$/g, "");
+  const host = withoutBrackets(hostname);
   const found = await addresses(host).catch((): readonly string[] => []);
   return [host, ...found].map((place) => `${protocol}//${place.toLowerCase()} ${port}`);
 }

@@ -3,6 +3,7 @@
 
 import { createHash } from "node:crypto";
 import type { StructuredLogger } from "../../../../lib/log/logger.ts";
+import { joinHostPort } from "../../../../lib/net/host-port.ts";
 import { dialsOwnMachine } from "../../../../lib/net/loopback.ts";
 import type { Clock } from "../../../../lib/time/clock.ts";
 import {
@@ -26,7 +27,7 @@ import type { ResponseCache } from "../response-cache.ts";
 import type { Route } from "../route.ts";
 import { agentReadRoutes } from "./agent-reads.ts";
 import type { Callers } from "./callers.ts";
-import { hostCheckId, type IdScope, joinAddress, type Origin, originOf } from "./origin.ts";
+import { hostCheckId, type IdScope, type Origin, originOf } from "./origin.ts";
 import { checkTenancy } from "./parameters.ts";
 import { RegistrationIndex } from "./registration-index.ts";
 import {
@@ -191,7 +192,7 @@ export class ConsulAgent {
   async #store(instances: PersistentInstances, definition: ServiceDefinition, request: AgentRequest): Promise<string> {
     const { id, name, host, port, tags, meta, weights, taggedAddresses, enableTagOverride } = definition;
     const { scope, place } = request.origin;
-    const address = joinAddress(host, port);
+    const address = joinHostPort(host, port);
     const ref = { service: name, id: instanceIdOf(id, scope) };
     const wait = { timeout: writeTimeoutMs };
     const stored = await instances.get(ref, wait);

@@ -1,16 +1,10 @@
 // Consul has one agent per host, so its clients send IDs that are unique only on their host, omit their address, and
 // check `localhost`. This file decides which host a request comes from.
 
-import { isIPv6 } from "node:net";
 import { hostname } from "node:os";
+import { splitHostPort } from "../../../../lib/net/host-port.ts";
 import { dialsOwnMachine } from "../../../../lib/net/loopback.ts";
-import {
-  hostProbeTtlMs,
-  needsRunOn,
-  type PersistentCheck,
-  splitAddress,
-  targetOf,
-} from "../../../../recipes/for-tools.ts";
+import { hostProbeTtlMs, needsRunOn, type PersistentCheck, targetOf } from "../../../../recipes/for-tools.ts";
 import type { LocalHost } from "../../local-host.ts";
 import type { HttpRequest } from "../request.ts";
 import { HttpError, unavailable } from "../response.ts";
@@ -35,7 +29,7 @@ export async function originOf(request: HttpRequest, localHost: LocalHost, idSco
   const { remoteAddress: caller } = request;
   const isGlobal = idScope === "global";
   const [viaLoopback, viaBridge] = [dialsOwnMachine(caller), localHost.isOnBridge(caller)];
-  const isLocal = viaLoopback || caller === splitAddress(request.localAddress).host;
+  const isLocal = viaLoopback || caller === splitHostPort(request.localAddress).host;
   const host = viaLoopback || viaBridge ? await localHost.address() : isLocal ? caller : undefined;
   if (host === undefined && (viaLoopback || viaBridge) && !isGlobal) {
     throw unavailable(
@@ -77,6 +71,3 @@ export async function originOf(request: HttpRequest, localHost: LocalHost, idSco
 }
 
 export const hostCheckId = (serviceId: string): string => `_host:${serviceId}`;
-
-export const joinAddress = (host: string, port: number | undefined): string =>
-  `${isIPv6(host) ? `[${host}]` : host}${port === undefined ? "" : `:${port}`}`;

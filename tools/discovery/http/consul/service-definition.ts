@@ -1,6 +1,7 @@
 // Parses the definitions of services and checks. As in Consul, field names are case-insensitive, `null` means absent, and
 // an unknown field is an error. A field is ignored only if it has no influence on which instances get traffic.
 import { isIP } from "node:net";
+import { withoutBrackets } from "../../../../lib/net/host-port.ts";
 import { isWildcard } from "../../../../lib/net/own-address.ts";
 import { isObject } from "../../../../lib/text/json-fields.ts";
 import { type CheckStatus, maxProbeTimeoutMs, type PersistentCheck } from "../../../../recipes/for-tools.ts";
@@ -109,7 +110,7 @@ export function parseServiceDefinition(body: unknown, defaultDeregisterAfterMs: 
   if (Math.max(name.length, id.length) > maxNameLength || /\p{Surrogate}/u.test(id)) {
     throw invalid(`Name and ID must be valid Unicode of at most ${maxNameLength} characters`);
   }
-  const host = fields.string("Address").replace(/^\[(.*)\]$/, "$1");
+  const host = withoutBrackets(fields.string("Address"));
   if (isIP(host) === 0 ? !/^[\w.-]*$/.test(host) : isWildcard(host)) {
     throw invalid(`Address must be a hostname or an IP address other than a wildcard, got "${host}"`);
   }

@@ -1,12 +1,13 @@
 // Converts between named ports and tagged addresses. Kratos keeps the URL of each server in a tagged address. It selects
 // one by its scheme, and ignores an instance if another is not a valid URL.
+
+import { joinHostPort } from "../../../../lib/net/host-port.ts";
 import type { Instance, TaggedAddresses } from "../../instance.ts";
-import { joinAddress } from "./origin.ts";
 
 const schemes = ["http", "https", "grpc", "grpcs"];
 
 const urlOf = (name: string, host: string, port: number): string =>
-  `${schemes.includes(name) ? name : "tcp"}://${joinAddress(host, port)}`;
+  `${schemes.includes(name) ? name : "tcp"}://${joinHostPort(host, port)}`;
 
 /** As in the SDK's calls by name, `http` and `grpc` default to the registered port. */
 export function taggedAddressesOf({ host, port, ports }: Instance): TaggedAddresses {
