@@ -1,6 +1,5 @@
-// Reads the certificate, key and CA files of a member. An error names the flag and the file.
-import { createPrivateKey, X509Certificate } from "node:crypto";
 import { readFileSync } from "node:fs";
+import { type KeyPair, readKeyPair } from "../../../lib/net/key-pair.ts";
 import { decodePem } from "../../../lib/net/pem.ts";
 
 function loading<Result>(flag: string, path: string, load: () => Result): Result {
@@ -16,21 +15,8 @@ export const loadAuthorities = (prefix: string, path: string): Buffer =>
   loading(`${prefix}trusted-ca-file`, path, () => decodePem(readFileSync(path), "certificate"));
 
 /** @param prefix Precedes `cert-file` and `key-file` in the names of the flags. */
-export function loadKeyPair(
-  prefix: string,
-  certFile: string,
-  keyFile: string,
-): { readonly cert: Buffer; readonly key: Buffer } {
-  const cert = loading(`${prefix}cert-file`, certFile, () => decodePem(readFileSync(certFile), "certificate"));
-  return loading(`${prefix}key-file`, keyFile, () => {
-    // If one file holds the certificate and the key, read it once: it may be replaced between two reads.
-    const key = decodePem(keyFile === certFile ? cert : readFileSync(keyFile), "private key");
-    if (/^(-----BEGIN |Proc-Type: 4,)ENCRYPTED/m.test(key.toString())) {
-      throw new Error("the key is encrypted; decrypt it with openssl pkey");
-    }
-    if (!new X509Certificate(cert).checkPrivateKey(createPrivateKey(key))) {
-      throw new Error(`it is not the key of the first certificate in ${certFile}`);
-    }
-    return { cert, key };
+export const loadKeyPair = (prefix: string, certFile: string, keyFile: string): KeyPair =>
+  readKeyPair(certFile, keyFile, {
+    readFile: (path) => readFileSync(path),
+    naming: (file, path, step) => loading(`${prefix}${file}-file`, path, step),
   });
-}

@@ -13,7 +13,7 @@ import type { Io } from "./io.ts";
 import { namespaceOverrideOf } from "./namespace-override.ts";
 import { promptPassword } from "./prompt.ts";
 import { toBytes } from "./raw-text.ts";
-import { readKeyPair, readPemFile } from "./read-input.ts";
+import { readKeyPairFiles, readPemFile } from "./read-input.ts";
 
 /** Imports the client on demand, because commands such as `version` and `completion` never connect. */
 async function connect(options: ClientOptions): Promise<Client> {
@@ -161,7 +161,7 @@ export function readTls(flags: FlagValues, side: Side): TlsOptions | undefined {
   if (ca === "" && cert === "" && !isAnyTrusted) return undefined;
   return {
     ...(ca === "" ? {} : { ca: readPemFile(ca, "certificate") }),
-    ...(cert === "" ? {} : readKeyPair(cert, key)),
+    ...(cert === "" ? {} : readKeyPairFiles(cert, key)),
     ...(isAnyTrusted ? { rejectUnauthorized: false } : {}),
   };
 }

@@ -1,6 +1,7 @@
 // Reads the files and the standard input of a command, up to a limit. A pipe or a device has no size to check beforehand.
 
 import { closeSync, openSync, readSync } from "node:fs";
+import { type KeyPair, readKeyPair } from "../../../lib/net/key-pair.ts";
 import { decodePem, type PemKind } from "../../../lib/net/pem.ts";
 import { decodeFile } from "../../../lib/text/decode.ts";
 import { badArguments, CommandError, exitStatus } from "./command-error.ts";
@@ -68,16 +69,9 @@ export async function readText(
   return reading("stdin", () => decode(bytes));
 }
 
-/**
- * Reads a certificate and its key. A file that holds both is read once: it may be replaced between two reads.
- *
- * @throws CommandError if a file is unreadable or has other content.
- */
-export function readKeyPair(certFile: string, keyFile: string): { readonly cert: Buffer; readonly key: Buffer } {
-  const cert = readPemFile(certFile, "certificate");
-  const key = reading(keyFile, () => decodePem(keyFile === certFile ? cert : readLimitedFile(keyFile), "private key"));
-  return { cert, key };
-}
+/** @throws CommandError if a file is unreadable or has other content, or the two do not belong together. */
+export const readKeyPairFiles = (certFile: string, keyFile: string): KeyPair =>
+  readKeyPair(certFile, keyFile, { readFile: readLimitedFile, naming: (_, path, step) => reading(path, step) });
 
 export const readPemFile = (path: string, kind: PemKind): Buffer =>
   reading(path, () => decodePem(readLimitedFile(path), kind));

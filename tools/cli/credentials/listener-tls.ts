@@ -6,7 +6,7 @@ import { createSecureContext } from "node:tls";
 import type { KeyPair, KeyPairSource } from "../../../lib/net/system-https.ts";
 import { badArguments } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";
-import { readKeyPair } from "../client/read-input.ts";
+import { readKeyPairFiles } from "../client/read-input.ts";
 
 /** The extended key usage of a TLS server (RFC 5280, section 4.2.1.12). */
 const serverAuth = "1.3.6.1.5.5.7.3.1";
@@ -20,7 +20,7 @@ export function readListenerTls(context: Pick<CommandContext, "flags" | "warn">)
   if ((certFile === "") !== (keyFile === "")) throw badArguments("--cert-file and --key-file must be set together");
   if (certFile === "") return undefined;
   const read = (): KeyPair => {
-    const pair = readKeyPair(certFile, keyFile);
+    const pair = readKeyPairFiles(certFile, keyFile);
     try {
       createSecureContext(pair);
       // Otherwise only the clients would report this mistake.

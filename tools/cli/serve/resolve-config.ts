@@ -19,7 +19,7 @@ import { defaultKeepalive } from "../../../server/transport/http2/keepalive.ts";
 import { defaultLimits } from "../../../server/transport/limits.ts";
 import { parseListenUrl } from "../../../server/transport/listen-url.ts";
 import type { Environment } from "../client/flag-values.ts";
-import { readKeyPair, readPemFile } from "../client/read-input.ts";
+import { readKeyPairFiles, readPemFile } from "../client/read-input.ts";
 import { checkSidecars } from "./check-sidecars.ts";
 import { developmentUrls } from "./development-urls.ts";
 import { parseEnvironment } from "./environment.ts";
@@ -495,7 +495,7 @@ function readDiscoveryOptions(table: SettingsTable): ClientOptions {
     liveness: { probeAfter, deadAfter: probeAfter + table.durationMs("discovery-keepalive-timeout") },
     tls: {
       ...(ca === "" ? {} : { ca: readPemFile(ca, "certificate") }),
-      ...(cert === "" ? {} : readKeyPair(cert, key)),
+      ...(cert === "" ? {} : readKeyPairFiles(cert, key)),
       ...(table.boolean("discovery-insecure-skip-tls-verify") ? { rejectUnauthorized: false } : {}),
     },
     ...(username === "" ? {} : { credentials: { username, password } }),
