@@ -26,9 +26,9 @@ export interface WrittenRecipes {
   readonly keyLayouts: readonly KeyLayout[];
   readonly hasItemIds: boolean;
   readonly hasPersistentInstance: boolean;
-  /** False for a topic from before messages were counted, which CHANGELOG.md lists as unreadable. */
+  /** False for a topic from before messages were counted, which from-earlier-commits.md lists as unreadable. */
   readonly hasCountedTopic: boolean;
-  /** False for secrets that are not bound to an absolute name, which CHANGELOG.md says to publish again. */
+  /** False for secrets that are not bound to an absolute name, which from-earlier-commits.md says to publish again. */
   readonly hasBoundSecrets: boolean;
   /** Undefined if the build had no configuration releases. */
   readonly encryptionKey?: string;
