@@ -46,7 +46,7 @@ test("no flipped bit changes an answer, and the check after repeated crashes fin
     const failure = await systemEnv.checkStore?.(copy).catch((error: unknown) => error);
     assert(isCorruption(failure), `${outcome}, but the file check passes: ${detail}`);
     if (outcome !== "wrong") return;
-    // The exception in docs/limits.md: a pointer that leads to an older copy of its page.
+    // The exception in docs/operations/recovery.md: a pointer that leads to an older copy of its page.
     assert.match(failure.message, /a pointer to page|a tree/, `wrong answer: ${detail}`);
     await assert.rejects(scrubStore(copy), isCorruption);
   });

@@ -73,7 +73,7 @@ const cutOff =
 /**
  * The balancer has no health checks, like a Kubernetes Service that publishes addresses that are not ready. It connects from
  * a separate address for each client. Otherwise a new client could get the rejection that was meant for an evicted one,
- * which docs/limits.md describes.
+ * which docs/guide/xds.md describes.
  */
 export const cutOffBehindBalancer = cutOff("balanced", async (fixture, xdsPorts) => {
   let serverCount = 1;
