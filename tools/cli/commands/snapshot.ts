@@ -10,6 +10,7 @@ import type { CommandContext } from "../client/context.ts";
 import type { ProgressBar } from "../client/progress-bar.ts";
 import { commands as fileCommands } from "./snapshot-file.ts";
 import { listCommand } from "./snapshot-list.ts";
+import { restore } from "./snapshot-restore.ts";
 
 const megabyte = 1_000_000;
 
@@ -22,6 +23,7 @@ export const commands: readonly Command[] = [
   },
   listCommand,
   ...fileCommands,
+  restore,
 ];
 
 /**
