@@ -10,7 +10,7 @@ import type { Clock } from "../../lib/time/clock.ts";
 import type { AuditConfig, MemberConfig } from "../config.ts";
 import { StartError } from "../lifecycle/datadir/identity.ts";
 import { auditCalls } from "../services/audit/audit-calls.ts";
-import { type AuditEvent, AuditLog, withAuditFields } from "../services/audit/audit-log.ts";
+import { AuditLog, withAuditFields } from "../services/audit/audit-log.ts";
 import { reportSlowCalls } from "../services/audit/slow-calls.ts";
 import type { CallObserver } from "../transport/grpc/call-observer.ts";
 
@@ -81,7 +81,7 @@ export function openAudit(
     eventLog.log("error", "audit event", event);
   };
   const log = new AuditLog({ write, clock, metrics });
-  const record = (event: AuditEvent): void => log.record(event);
+  const record = log.record.bind(log);
   const isOff = auditLog === "off";
   return {
     logger: isOff ? sampled : withAuditFields(sampled, record),

@@ -1,10 +1,13 @@
 // Exchanges HTTP Basic credentials for an auth token. v2 clients and `curl -u` send credentials with every request, and
 // bcrypt is slow, so the token is cached.
 import { createHash } from "node:crypto";
-import { ServerError, Status } from "nice-grpc-common";
+import { ServerError } from "nice-grpc-common";
 import type { Clock } from "../../lib/time/clock.ts";
 import { AuthDefinition, AuthenticateRequest, AuthenticateResponse } from "../../proto/gen/etcdserverpb/rpc.ts";
+import { statusTest } from "./grpc/errors.ts";
 import type { LocalCaller, LocalCalls } from "./local-calls.ts";
+
+const isAuthDisabled = statusTest("auth-not-enabled");
 
 interface CachedToken {
   readonly token: Promise<string | undefined>;
@@ -73,9 +76,7 @@ export class BasicAuth {
       return AuthenticateResponse.decode(response).token;
     } catch (error) {
       // Credentials are ignored while auth is disabled.
-      const isAuthDisabled =
-        error instanceof ServerError && error.details === "etcdserver: authentication is not enabled";
-      if (isAuthDisabled) return undefined;
+      if (error instanceof ServerError && isAuthDisabled(error)) return undefined;
       throw error;
     }
   }
@@ -83,15 +84,5 @@ export class BasicAuth {
 
 /** The response header that makes browsers prompt for a user name and password. */
 export const challenge = { "www-authenticate": 'Basic realm="etcd"' } as const;
-
-/** Returns whether the error means that the credentials are missing or invalid. */
-export function isUnknownCaller({ code, details }: Pick<ServerError, "code" | "details">): boolean {
-  return code === Status.UNAUTHENTICATED || unknownCallerTexts.has(details);
-}
-
-const unknownCallerTexts = new Set([
-  "etcdserver: user name is empty",
-  "etcdserver: authentication failed, invalid user ID or password",
-]);
 
 const digestOf = (credentials: string): string => createHash("sha256").update(credentials).digest("base64");

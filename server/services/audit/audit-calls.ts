@@ -4,16 +4,17 @@ import { deletesRange, loggedText } from "../../core/replica/describe-command.ts
 import type { CallObserver, ObservedCall } from "../../transport/grpc/call-observer.ts";
 import type { GrpcMethod } from "../../transport/grpc/grpc-method.ts";
 import { type GrpcStatus, statusNames } from "../../transport/grpc/grpc-status.ts";
-import { isUnknownCaller } from "../basic-auth.ts";
-import { type AuditEvent, isIndeterminate } from "./audit-log.ts";
+import { isIndeterminate, isUnknownCaller, statusTest } from "../grpc/errors.ts";
+import type { AuditEvent } from "./audit-log.ts";
 import { auditCategoryOf } from "./audit-table.ts";
 import { requestFieldsOf, wireRequestOf } from "./request-fields.ts";
 
+const hasNoPassword = statusTest("no-password");
+const hasNoUser = statusTest("user-empty");
+
 /** Whether the client has no valid credentials or lacks a permission. */
 const isDenial = (status: GrpcStatus): boolean =>
-  status.code === Status.PERMISSION_DENIED ||
-  isUnknownCaller(status) ||
-  status.details.startsWith("auth: authentication failed");
+  status.code === Status.PERMISSION_DENIED || isUnknownCaller(status) || hasNoPassword(status);
 
 /** The statuses of requests that were rejected before they had any effect. */
 const rejectionCodes: ReadonlySet<Status> = new Set([
@@ -25,14 +26,21 @@ const rejectionCodes: ReadonlySet<Status> = new Set([
 ]);
 
 /** Rejections whose status codes also stand for unknown outcomes. An unlisted failure is logged completely. */
-const rejectionTexts = /^etcdserver: (too many requests|no leader|unhealthy cluster)/;
+const isKnownRejection = statusTest(
+  "too-many-requests",
+  "no-leader",
+  "other-history",
+  "unhealthy",
+  "stalled",
+  "disk-full",
+);
 
 const isRejection = (status: GrpcStatus): boolean =>
-  isDenial(status) || rejectionCodes.has(status.code) || rejectionTexts.test(status.details);
+  isDenial(status) || rejectionCodes.has(status.code) || isKnownRejection(status);
 
 /** Without a user, a request can also fail before it is authorized, so only some failures count. */
 function mayHaveBeenApplied(status: GrpcStatus, { user }: ObservedCall): boolean {
-  if (status.code === Status.OK || isIndeterminate(status.details)) return true;
+  if (status.code === Status.OK || isIndeterminate(status)) return true;
   return user !== undefined && !isRejection(status);
 }
 
@@ -51,7 +59,7 @@ function isRangeDelete(call: ObservedCall): boolean {
  */
 export function auditCalls(
   observer: CallObserver,
-  record: (event: AuditEvent) => void,
+  record: (event: AuditEvent, status: GrpcStatus) => void,
   auditsWrites: boolean,
 ): CallObserver {
   const isAudited = ({ path }: GrpcMethod): boolean => {
@@ -71,18 +79,19 @@ export function auditCalls(
       const isReadOnlyTxn = action === "KV/Txn" && details["writeCount"] === 0;
       if (!isDenied && (listsAlarms || isReadOnlyTxn)) return;
       // Clients probe a new connection this way before they log in, possibly with a certificate that names no user.
-      const isProbe = status.details === "etcdserver: user name is empty" || status.code === Status.PERMISSION_DENIED;
+      const isProbe = hasNoUser(status) || status.code === Status.PERMISSION_DENIED;
       if (action === "Maintenance/Status" && isProbe) return;
       // Some clients try to log in regardless of whether auth is enabled.
       if (action === "Auth/Authenticate" && status.code === Status.FAILED_PRECONDITION) return;
-      record({
+      const event: AuditEvent = {
         action,
         outcome: isOk ? "success" : isDenied ? "denied" : "failure",
         user: call.user === undefined ? undefined : loggedText(call.user),
         address: call.peer,
         error: isOk ? undefined : `${statusNames[status.code]}: ${status.details.slice(0, 256)}`,
         details,
-      });
+      };
+      record(event, status);
     },
   };
 }

@@ -3,6 +3,8 @@
 import type { LogFields, StructuredLogger } from "../../../lib/log/logger.ts";
 import type { Counter, Metrics } from "../../../lib/metrics.ts";
 import type { Clock, Timer } from "../../../lib/time/clock.ts";
+import type { GrpcStatus } from "../../transport/grpc/grpc-status.ts";
+import { isIndeterminate, isLimitStatus } from "../grpc/errors.ts";
 
 export interface AuditEvent {
   /** `Service/Method` for an RPC, and `area.verb` for anything else. */
@@ -29,12 +31,6 @@ const periodMs = 60_000;
 const maxEventsPerSource = 20;
 /** Further sources of a period share one limit. */
 const maxSources = 100;
-
-const overLimit = /^\w+: quorate: ((rate limit|prefix quota|lease limit) exceeded|too many )/;
-
-/** Whether an error can mean that the request was proposed, and was or may still be applied. */
-export const isIndeterminate = (error: string): boolean =>
-  /^(\w+: )?etcdserver: (request timed out|leader changed|server stopped|the request was applied)/.test(error);
 
 /** Log collectors drop or cut long lines, so a txn's further writes continue on another line after about this many characters. */
 const maxWritesLength = 8 * 1024;
@@ -76,12 +72,14 @@ export class AuditLog {
   /**
    * Requests that may have been applied and the failures of authenticated users are never suppressed, so a flood cannot
    * hide them. The exception is a rejection by a quota or limit, which had no effect and which nothing else limits.
+   *
+   * @param status The result, if the event is an RPC.
    */
-  record(event: AuditEvent): void {
-    const { outcome, user, error = "" } = event;
-    const isAnonymousRejection = user === undefined && !isIndeterminate(error);
-    const isLimited =
-      outcome === "denied" || (outcome === "failure" && (isAnonymousRejection || overLimit.test(error)));
+  record(event: AuditEvent, status?: GrpcStatus): void {
+    const { outcome, user } = event;
+    const isAnonymousRejection = user === undefined && (status === undefined || !isIndeterminate(status));
+    const isOverLimit = status !== undefined && isLimitStatus(status);
+    const isLimited = outcome === "denied" || (outcome === "failure" && (isAnonymousRejection || isOverLimit));
     if (isLimited && this.#count(event) > maxEventsPerSource) this.#suppressed.add(1);
     else this.#write(event);
   }

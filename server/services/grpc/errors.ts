@@ -12,6 +12,7 @@ import {
   type StateErrorCode,
 } from "../../core/state/errors.ts";
 import { withoutStack } from "../../lib/without-stack.ts";
+import type { GrpcStatus } from "../../transport/grpc/grpc-status.ts";
 import { noReceiveMemory } from "../../transport/grpc/request-errors.ts";
 import { AccessError, type AccessErrorCode } from "../auth/access-error.ts";
 import { RateLimitError } from "../quota/rate-limiter.ts";
@@ -158,6 +159,33 @@ export function wireStatusOf(error: unknown): WireStatus | undefined {
   return undefined;
 }
 
+const allStatuses = { ...requestStatuses, ...stateStatuses, ...accessStatuses, ...replicaStatuses };
+
+/**
+ * Returns a test of whether a status stands for one of the error codes. gRPC's own codes are too coarse for that: one
+ * is used both for rejections and for unknown outcomes.
+ */
+export function statusTest(...codes: (keyof typeof allStatuses)[]): (status: GrpcStatus) => boolean {
+  const texts = new Set(codes.map((code) => allStatuses[code][1]));
+  return ({ details }) => texts.has(details);
+}
+
+/** Whether the request may have been proposed, and was or may still be applied. */
+export const isIndeterminate = statusTest(
+  "timed-out",
+  "transfer-timed-out",
+  "leader-changed",
+  "stopped",
+  "stopped-waiting",
+  "response-dropped",
+);
+
+const isWithoutValidUser = statusTest("user-empty", "authentication-failed");
+
+/** Whether the credentials are missing or invalid. */
+export const isUnknownCaller = (status: GrpcStatus): boolean =>
+  status.code === Status.UNAUTHENTICATED || isWithoutValidUser(status);
+
 /**
  * Returns the error to report when a step fails after the call's write was applied. "unhealthy cluster member" would
  * tell the client that nothing was applied, so it is replaced with a timeout, whose outcome is unknown. Also accepts
@@ -173,9 +201,11 @@ export function toErrorAfterWrite(error: unknown): unknown {
 export const isRateLimited = (error: unknown): boolean =>
   error instanceof ServerError && error.details.startsWith("quorate: rate limit exceeded");
 
-/** Whether a local call was rejected by a rate limit, a prefix quota, the lease limit or the memory budget. */
-export const isOverLimit = (error: unknown): boolean =>
-  error instanceof ServerError && limitTexts.some((text) => error.details.startsWith(text));
+/** Whether a call was rejected by a rate limit, a prefix quota, the lease limit or the memory budget. */
+export const isLimitStatus = ({ details }: GrpcStatus): boolean => limitTexts.some((text) => details.startsWith(text));
+
+/** Like {@link isLimitStatus}, for the error of a local call. */
+export const isOverLimit = (error: unknown): boolean => error instanceof ServerError && isLimitStatus(error);
 
 const limitTexts = [
   "quorate: rate limit exceeded",

@@ -1,7 +1,7 @@
 // Errors of the v2 API. The error codes, messages and HTTP statuses match etcd's.
 import { ServerError, Status } from "nice-grpc-common";
 import type { HttpResponse } from "../../transport/http/http-handler.ts";
-import { isUnknownCaller } from "../basic-auth.ts";
+import { isUnknownCaller } from "../grpc/errors.ts";
 
 const errors = {
   100: [404, "Key not found"],

@@ -381,7 +381,7 @@ test("a user that keeps exceeding a limit cannot flood the audit log", () => {
   ] as const) {
     const lines: LogFields[] = [];
     const log = new AuditLog({ write: (line) => lines.push(line), clock: new VirtualClock(), metrics: noMetrics });
-    const observer = auditCalls({}, (event) => log.record(event), true);
+    const observer = auditCalls({}, log.record.bind(log), true);
     const call = { peer: "host:1", user: "app", request: {}, requestBytes: 0, responseBytes: 0 };
     for (let i = 0; i < 100; i++) observer.afterHandler?.({ path } as GrpcMethod, { code: 8, details }, call);
     log.flush();
@@ -397,7 +397,7 @@ test("a failed txn is audited with all its writes, and never suppressed, only if
     const counts: number[] = [];
     const write = ({ details }: LogFields) => counts.push((details as { writes: unknown[] }).writes.length);
     const log = new AuditLog({ write, clock: new VirtualClock(), metrics: noMetrics });
-    const observer = auditCalls({}, (event) => log.record(event), true);
+    const observer = auditCalls({}, log.record.bind(log), true);
     const [code, details] = wireStatusOf(new ReplicaError(errorCode))!;
     const call = { peer: "host:1", user, request, requestBytes: 0, responseBytes: 0 };
     for (let i = 0; i < 25; i++)
