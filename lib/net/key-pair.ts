@@ -2,9 +2,10 @@
 import { createPrivateKey, X509Certificate } from "node:crypto";
 import { decodePem } from "./pem.ts";
 
-export interface KeyPair {
-  readonly cert: Buffer;
-  readonly key: Buffer;
+/** A certificate chain and its private key, in PEM. */
+export interface KeyPair<Pem = string | Buffer> {
+  readonly cert: Pem;
+  readonly key: Pem;
 }
 
 export interface KeyPairReader {
@@ -14,7 +15,7 @@ export interface KeyPairReader {
 }
 
 /** @throws The errors of `naming`, if a file is unreadable or has other content. */
-export function readKeyPair(certFile: string, keyFile: string, { readFile, naming }: KeyPairReader): KeyPair {
+export function readKeyPair(certFile: string, keyFile: string, { readFile, naming }: KeyPairReader): KeyPair<Buffer> {
   const cert = naming("cert", certFile, () => decodePem(readFile(certFile), "certificate"));
   const key = naming("key", keyFile, () => {
     // A file that holds both is read once: it may be replaced between two reads.

@@ -1,11 +1,6 @@
 // An HTTPS server whose certificate can be replaced while it runs.
 import { createServer, type Server, type ServerOptions } from "node:https";
-
-/** A certificate chain and its private key, in PEM. */
-export interface KeyPair {
-  readonly cert: string | Buffer;
-  readonly key: string | Buffer;
-}
+import type { KeyPair } from "./key-pair.ts";
 
 /** Returns a valid key pair, and the same object until the certificate changes. It is called for every connection. */
 export type KeyPairSource = () => KeyPair;

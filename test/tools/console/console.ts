@@ -1,6 +1,6 @@
 // Starts an in-process console for a test.
 
-import type { KeyPair } from "../../../lib/net/system-https.ts";
+import type { KeyPair } from "../../../lib/net/key-pair.ts";
 import { systemClock } from "../../../lib/time/system-clock.ts";
 import type { TlsSource } from "../../../sdk/for-recipes.ts";
 import { connect } from "../../../sdk/index.ts";

@@ -70,7 +70,7 @@ export async function readText(
 }
 
 /** @throws CommandError if a file is unreadable or has other content, or the two do not belong together. */
-export const readKeyPairFiles = (certFile: string, keyFile: string): KeyPair =>
+export const readKeyPairFiles = (certFile: string, keyFile: string): KeyPair<Buffer> =>
   readKeyPair(certFile, keyFile, { readFile: readLimitedFile, naming: (_, path, step) => reading(path, step) });
 
 export const readPemFile = (path: string, kind: PemKind): Buffer =>

@@ -3,7 +3,8 @@
 import { X509Certificate } from "node:crypto";
 import { statSync } from "node:fs";
 import { createSecureContext } from "node:tls";
-import type { KeyPair, KeyPairSource } from "../../../lib/net/system-https.ts";
+import type { KeyPair } from "../../../lib/net/key-pair.ts";
+import type { KeyPairSource } from "../../../lib/net/system-https.ts";
 import { badArguments } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";
 import { readKeyPairFiles } from "../client/read-input.ts";

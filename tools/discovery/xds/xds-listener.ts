@@ -5,8 +5,9 @@ import { type AddressInfo, createServer, type Socket } from "node:net";
 import { type ConnectionInjector, type Server, ServerCredentials } from "@grpc/grpc-js";
 import { EvictionQueue } from "../../../lib/collections/eviction-queue.ts";
 import type { StructuredLogger } from "../../../lib/log/logger.ts";
+import type { KeyPair } from "../../../lib/net/key-pair.ts";
 import { bindHostOf } from "../../../lib/net/system-dual-stack.ts";
-import type { KeyPair, KeyPairSource } from "../../../lib/net/system-https.ts";
+import type { KeyPairSource } from "../../../lib/net/system-https.ts";
 import type { Clock, Timer } from "../../../lib/time/clock.ts";
 
 /** What happens to a new connection. */
