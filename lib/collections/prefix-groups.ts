@@ -29,8 +29,7 @@ export class PrefixGroups {
   readonly #groups = new Map<ByteString, PrefixGroup>();
 
   add(prefix: ByteString, keys: number, bytes: number): void {
-    const group = this.#groups.get(prefix) ?? { prefix, keys: 0, bytes: 0 };
-    this.#groups.set(prefix, group);
+    const group = this.#groups.getOrInsertComputed(prefix, () => ({ prefix, keys: 0, bytes: 0 }));
     group.keys += keys;
     group.bytes += bytes;
   }

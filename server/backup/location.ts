@@ -88,7 +88,7 @@ export function parseLocation(url: string): S3Address | undefined {
   if (match === null) throw invalid("expected a directory or s3://bucket/prefix, without credentials");
   const [, bucket = "", path = "", query] = match;
   const parameters = new URLSearchParams(query);
-  if ([...parameters.keys()].some((name) => !["endpoint", "region", "path-style"].includes(name)))
+  if (parameters.keys().some((name) => !["endpoint", "region", "path-style"].includes(name)))
     throw invalid(
       "only the parameters endpoint, region and path-style are supported; set credentials in AWS_* variables",
     );

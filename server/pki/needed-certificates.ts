@@ -101,10 +101,8 @@ export class NeededCertificates {
   }
 
   #familyOf(user: string, keyId: string): Family {
-    const byKey = this.#families.get(user) ?? new Map<string, Family>();
-    const family = byKey.get(keyId) ?? { user, renewals: [], sightings: [] };
-    this.#families.set(user, byKey.set(keyId, family));
-    return family;
+    const byKey = this.#families.getOrInsertComputed(user, () => new Map());
+    return byKey.getOrInsert(keyId, { user, renewals: [], sightings: [] });
   }
 
   #neededOf(family: Family): NeededCertificate[] {

@@ -73,11 +73,10 @@ export class HttpCallers {
     };
     for (const [name, header] of Object.entries(forwardedHeaders)) set(name, headers.get(header));
     set("token", headers.get("authorization")?.replace(/^Bearer /, ""));
-    let sendQuota = this.#sendQuotas.get(connection);
-    if (sendQuota === undefined) {
-      sendQuota = new SendQuota(this.#limits, this.#server, this.#pacer, undefined, connection.account);
-      this.#sendQuotas.set(connection, sendQuota);
-    }
+    const sendQuota = this.#sendQuotas.getOrInsertComputed(
+      connection,
+      () => new SendQuota(this.#limits, this.#server, this.#pacer, undefined, connection.account),
+    );
     return { metadata, connection: httpConnectionOf({ connection, headers }), sendQuota, signal, abortResponse };
   }
 }

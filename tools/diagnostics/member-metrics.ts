@@ -130,7 +130,7 @@ export function readMemberMetrics(page: string, readAtMs: number): MemberMetrics
     return series && sumOf(series);
   };
   const startedAtSeconds = total("process_start_time_seconds");
-  const isQuorate = [...samples.keys()].some((name) => name.startsWith("quorate_"));
+  const isQuorate = samples.keys().some((name) => name.startsWith("quorate_"));
   const [current, supported, max] = ["cluster", "supported", "max"].map((name) =>
     total(`quorate_${name}_feature_version`),
   );
@@ -265,9 +265,7 @@ function samplesOf(page: string): Samples {
     const [, name = "", labels = "", text] = match;
     const value = Number(text);
     if (!Number.isFinite(value)) continue;
-    const list = samples.get(name);
-    if (list === undefined) samples.set(name, [{ labels, value }]);
-    else list.push({ labels, value });
+    samples.getOrInsert(name, []).push({ labels, value });
   }
   return samples;
 }

@@ -50,12 +50,7 @@ export class BboltWriter implements BucketsWriter {
   }
 
   bucket(name: string): BucketWriter {
-    let writer = this.#buckets.get(name);
-    if (writer === undefined) {
-      writer = new TreeWriter(this.#sink);
-      this.#buckets.set(name, writer);
-    }
-    return writer;
+    return this.#buckets.getOrInsertComputed(name, () => new TreeWriter(this.#sink));
   }
 
   /** Writes the remaining pages, and returns the two meta pages as `head`. The writer must not be used afterwards. */

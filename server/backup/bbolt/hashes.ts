@@ -90,8 +90,10 @@ export class BucketHasher implements BucketsWriter {
   readonly #buckets = new Map<string, { hash: number; bytes: number }>();
 
   bucket(name: string): BucketWriter {
-    const sum = this.#buckets.get(name) ?? { hash: crc32c(Buffer.from(name, "latin1")), bytes: name.length };
-    this.#buckets.set(name, sum);
+    const sum = this.#buckets.getOrInsertComputed(name, () => ({
+      hash: crc32c(Buffer.from(name, "latin1")),
+      bytes: name.length,
+    }));
     return {
       add: (key, bytes, start, end) => {
         const value = bytes.subarray(start, end);

@@ -110,8 +110,7 @@ export class ForwardDeduplicator {
    * Records the sequence numbers `first` to `last`. Returns false if `first` is a duplicate or arrived out of order.
    */
   take(from: MemberId, session: number, first: number, last: number): boolean {
-    let sessions = this.#taken.get(from);
-    if (sessions === undefined) this.#taken.set(from, (sessions = new Map()));
+    const sessions = this.#taken.getOrInsertComputed(from, () => new Map());
     const taken = sessions.get(session);
     if (taken !== undefined && first <= taken) return false;
     // Bound the memory for a follower that restarts repeatedly. Its oldest session is the least likely to be active.

@@ -27,11 +27,7 @@ export class CommandDurations {
   }
 
   observe(kind: Kind, isSuccess: boolean, durationMs: number): void {
-    let durations = this.#byKind.get(kind);
-    if (durations === undefined) {
-      durations = this.#create(requestTypeOf(kind));
-      this.#byKind.set(kind, durations);
-    }
+    const durations = this.#byKind.getOrInsertComputed(kind, () => this.#create(requestTypeOf(kind)));
     durations.observe(isSuccess, durationMs);
   }
 }

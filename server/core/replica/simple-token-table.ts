@@ -41,7 +41,7 @@ export class SimpleTokenTable {
     const { name, passwordHash, tokenDigest } = result.login;
     if (this.#logins.has(tokenDigest)) this.#delete(tokenDigest);
     if (this.#logins.size >= maxLogins) this.#evict();
-    this.#digestsByUser.set(name, (this.#digestsByUser.get(name) ?? new Set()).add(tokenDigest));
+    this.#digestsByUser.getOrInsertComputed(name, () => new Set()).add(tokenDigest);
     const endsMs = this.#clock.nowMs() + this.#ttlMs;
     this.#logins.set(tokenDigest, { name, passwordHash, index: result.index, endsMs });
     this.#timer ??= this.#clock.setTimer(sweepMs, () => this.#sweep());

@@ -61,9 +61,7 @@ export class PageView {
 
   leafRowsOf({ number, count }: CachedPage): Uint16Array {
     if (this.#leafRows.size > maxCountedBranches) this.#leafRows.clear();
-    const rows = this.#leafRows.get(number) ?? new Uint16Array(count);
-    this.#leafRows.set(number, rows);
-    return rows;
+    return this.#leafRows.getOrInsertComputed(number, () => new Uint16Array(count));
   }
 
   /** Returns an overflow value in a buffer that the next call overwrites, or undefined if it is outside the file. */

@@ -90,8 +90,7 @@ export class AuditLog {
     const host = event.address?.replace(/:\d+$/, "");
     const own = `${event.action} ${event.outcome} ${host} ${event.user}`;
     const name = this.#sources.size < maxSources || this.#sources.has(own) ? own : "";
-    const source = this.#sources.get(name) ?? { count: 0, last: event };
-    this.#sources.set(name, source);
+    const source = this.#sources.getOrInsertComputed(name, () => ({ count: 0, last: event }));
     source.last = event;
     return ++source.count;
   }

@@ -146,9 +146,7 @@ class SimpleTokens implements TokenProvider {
    */
   issue(user: User): Promise<string | undefined> {
     const key = JSON.stringify([user.name, user.passwordHash]);
-    const pending = this.#pending.get(key) ?? this.#propose(user).finally(() => this.#pending.delete(key));
-    this.#pending.set(key, pending);
-    return pending;
+    return this.#pending.getOrInsertComputed(key, () => this.#propose(user).finally(() => this.#pending.delete(key)));
   }
 
   async #propose({ name, passwordHash }: User): Promise<string | undefined> {

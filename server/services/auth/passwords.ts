@@ -196,7 +196,7 @@ class PasswordQueue {
     }
     this.#jobs.set(key, job);
     const address = addressOf(job.peer);
-    this.#addresses.set(address, (this.#addresses.get(address) ?? new Set()).add(job));
+    this.#addresses.getOrInsertComputed(address, () => new Set()).add(job);
     this.#count(job, 1);
     if (this.#jobs.size <= this.#maxJobs) return;
     const busiest = largest(this.#addresses.values(), ({ size }) => size);

@@ -96,12 +96,11 @@ export class WaitingCalls {
     if (requestBytes < minCountedBytes) return undefined;
     // One call always fits into an empty pool.
     const bytes = Math.min(requestBytes + nameCopies * nameBytes, this.#pool.maxBytes);
-    const budget =
-      this.#connectionBudgets.get(connection) ??
+    const budget = this.#connectionBudgets.getOrInsertComputed(connection, () =>
       new MemoryBudget(Number.POSITIVE_INFINITY, this.#pool, guaranteedConnectionBytes).within(
         connection.account?.shareOf("waiter_requests"),
-      );
-    this.#connectionBudgets.set(connection, budget);
+      ),
+    );
     if (!budget.tryReserve(bytes)) throw new ServerError(noReceiveMemory.code, noReceiveMemory.details);
     return () => budget.release(bytes);
   }

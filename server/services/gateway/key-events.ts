@@ -79,7 +79,7 @@ function parseSubscription({ target, headers: fields }: HttpRequest): Subscripti
   const key = searchParams.get("key");
   const lastEventId = fields.get("last-event-id");
   const revision = lastEventId === undefined || lastEventId === "" ? searchParams.get("revision") : lastEventId;
-  const isKnown = [...searchParams.keys()].every((name) => ["prefix", "key", "revision"].includes(name));
+  const isKnown = searchParams.keys().every((name) => ["prefix", "key", "revision"].includes(name));
   const isNumber = revision === null || /^\d{1,15}$/.test(revision);
   if (pathname !== "/events" || !isKnown || !isNumber || (prefix === null) === (key === null)) return undefined;
   const fromRevision = revision === null ? undefined : BigInt(revision) + (revision === lastEventId ? 1n : 0n);

@@ -73,19 +73,15 @@ export class FairQueue<Job> {
 
   push(caller: Caller, job: Job, isShort: boolean): void {
     const key = keyOf(caller);
-    let client = this.#clients.get(key);
-    if (client === undefined) {
-      client = {
-        key,
-        sendQuota: caller.sendQuota,
-        short: [],
-        long: [],
-        isServed: false,
-        rowsThisTurn: 0,
-        isAwaited: false,
-      };
-      this.#clients.set(key, client);
-    }
+    const client = this.#clients.getOrInsertComputed(key, () => ({
+      key,
+      sendQuota: caller.sendQuota,
+      short: [],
+      long: [],
+      isServed: false,
+      rowsThisTurn: 0,
+      isAwaited: false,
+    }));
     (isShort ? client.short : client.long).push(job);
     this.#size += 1;
     // A client that was skipped because of a long job may still run a short one.

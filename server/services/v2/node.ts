@@ -53,12 +53,7 @@ export class NodeTimes {
   }
 
   leaseTime(lease: bigint): Promise<LeaseTime | undefined> {
-    let time = this.#cache.get(lease);
-    if (time === undefined) {
-      time = this.#store.leaseTime(lease, this.#caller);
-      this.#cache.set(lease, time);
-    }
-    return time;
+    return this.#cache.getOrInsertComputed(lease, () => this.#store.leaseTime(lease, this.#caller));
   }
 
   /**

@@ -24,7 +24,7 @@ function fieldsOf(value: unknown, at: string, known?: readonly string[]): Readon
   if (value === null || value === undefined) return new Map();
   if (Object.getPrototypeOf(value) !== Object.prototype) throw invalid(at, "expected a mapping of names to values");
   const fields = new Map(Object.entries(value));
-  const unknown = known && [...fields.keys()].find((name) => !known.includes(name) && !name.startsWith("x-"));
+  const unknown = known && fields.keys().find((name) => !known.includes(name) && !name.startsWith("x-"));
   if (unknown === undefined) return fields;
   const near = nearestName(unknown, known!);
   const advice = near === undefined ? `expected ${known!.join(", ")}` : `did you mean ${near}?`;

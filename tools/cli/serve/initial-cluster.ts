@@ -7,7 +7,7 @@ export function clusterOf(parts: readonly string[]): MemberConfig["initialCluste
   for (const part of parts) {
     const at = part.indexOf("=");
     const name = at < 0 ? "" : part.slice(0, at);
-    urlsByName.set(name, [...(urlsByName.get(name) ?? []), part.slice(at + 1)]);
+    urlsByName.getOrInsert(name, []).push(part.slice(at + 1));
   }
   return [...urlsByName].map(([name, peerUrls]) => ({ name, peerUrls }));
 }

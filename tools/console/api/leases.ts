@@ -84,9 +84,7 @@ export const leaseRoutes: readonly Route[] = [
 const readers = new WeakMap<Client, LeaseReader>();
 
 function readerOf({ client, clock }: RequestContext): LeaseReader {
-  const reader = readers.get(client) ?? new LeaseReader(client, clock);
-  readers.set(client, reader);
-  return reader;
+  return readers.getOrInsertComputed(client, () => new LeaseReader(client, clock));
 }
 
 const idOf = ({ params }: RequestContext): bigint => validate(z.object({ id: leaseIdSchema }), params).id;

@@ -249,9 +249,7 @@ class MemberClients {
   }
 
   of(url: string): Client {
-    const client = this.#clients.get(url) ?? this.origin.clone({ endpoints: url });
-    this.#clients.set(url, client);
-    return client;
+    return this.#clients.getOrInsertComputed(url, () => this.origin.clone({ endpoints: url }));
   }
 
   /**

@@ -30,8 +30,7 @@ export class ViewPool<T extends PooledView> {
 
   /** Returns the view for `name` until the result is disposed, creating it if needed. A failed creation is not cached. */
   async acquire(client: Client, name: string, clock: Clock): Promise<{ readonly view: T } & Disposable> {
-    const all = this.#byClient.get(client) ?? new Map<string, Entry<T>>();
-    this.#byClient.set(client, all);
+    const all = this.#byClient.getOrInsertComputed(client, () => new Map<string, Entry<T>>());
     const entry = all.get(name) ?? this.#start(all, client, name, clock);
     entry.timer?.cancel();
     entry.users += 1;

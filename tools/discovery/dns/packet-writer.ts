@@ -64,12 +64,7 @@ function bodyOf({ type, ttlSeconds, data }: DnsRecord): Buffer {
 const bodies = new WeakMap<DnsRecord, Buffer>();
 
 function cachedBodyOf(record: DnsRecord): Buffer {
-  let body = bodies.get(record);
-  if (body === undefined) {
-    body = bodyOf(record);
-    bodies.set(record, body);
-  }
-  return body;
+  return bodies.getOrInsertComputed(record, () => bodyOf(record));
 }
 
 /** Returns the encoded size of the records, excluding their owner names. */

@@ -41,7 +41,7 @@ export class ReverseZone implements Zone {
     for (const name of this.#view.names) {
       for (const { host } of this.#view.instances(name)) {
         const address = canonical(host);
-        services.set(address, (services.get(address) ?? new Set()).add(name));
+        services.getOrInsertComputed(address, () => new Set()).add(name);
       }
     }
     this.#hosts = { index, services };

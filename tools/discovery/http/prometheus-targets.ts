@@ -21,9 +21,7 @@ export function prometheusRoutes(view: RegistryView, recent: ResponseCache): rea
   // Prometheus polls the full list, so each instance's JSON is cached. An updated instance is a new object.
   const texts = new WeakMap<Instance, string>();
   const textOf = (instance: Instance): string => {
-    const text = texts.get(instance) ?? JSON.stringify(toGroup(instance)) ?? "";
-    texts.set(instance, text);
-    return text;
+    return texts.getOrInsertComputed(instance, () => JSON.stringify(toGroup(instance)) ?? "");
   };
   const respond = (path: string, name: string, { query }: HttpRequest): HttpResponse => {
     const list = (): string => {

@@ -191,7 +191,7 @@ export class ResourceCache {
     };
     this.#entries.set(key, entry);
     if (isList) this.#lists.add(entry);
-    if (service !== undefined) this.#byService.set(service, (this.#byService.get(service) ?? new Set()).add(entry));
+    if (service !== undefined) this.#byService.getOrInsertComputed(service, () => new Set()).add(entry);
     this.#sizeBytes += sizeOf(entry);
     this.#update(entry);
     if (entry.bytes === undefined)

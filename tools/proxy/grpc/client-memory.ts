@@ -24,9 +24,10 @@ export class ClientMemory {
 
   budgetOf({ connection }: CallContext): MemoryBudget {
     const maxBytes = this.#total.maxBytes * connectionShare;
-    const budget = this.#connections.get(connection) ?? new MemoryBudget(maxBytes, this.#total, guaranteedBytes);
-    this.#connections.set(connection, budget);
-    return budget;
+    return this.#connections.getOrInsertComputed(
+      connection,
+      () => new MemoryBudget(maxBytes, this.#total, guaranteedBytes),
+    );
   }
 
   /**

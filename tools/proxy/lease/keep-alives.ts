@@ -163,8 +163,7 @@ class SharedKeepAlives {
 
   ask({ id, request }: KeepAlive, renewal: PendingRenewal): void {
     if (this.#leases.size === 0) this.#silentSinceMs = this.#clock.nowMs();
-    const queue = this.#leases.get(id) ?? { request, inFlight: [], next: [] };
-    this.#leases.set(id, queue);
+    const queue = this.#leases.getOrInsertComputed(id, () => ({ request, inFlight: [], next: [] }));
     queue.next.push(renewal);
     if (this.#call === undefined) this.#open();
     else this.#send(queue);

@@ -329,7 +329,7 @@ export class ClientWatches {
         // broadcast's confirmation belongs to an earlier request on the same stream.
         const isThere = ({ next, broadcast }: ClientWatch): boolean =>
           broadcasts.has(broadcast) && broadcast!.isCreated && next <= least + 1;
-        if (![...this.#watches.values()].every(isThere)) return;
+        if (!this.#watches.values().every(isThere)) return;
         this.#progressResponses = sequence;
         this.#send(messageOf({ header: this.#header(least), watchId: everyWatch }));
       });

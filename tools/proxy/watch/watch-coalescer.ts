@@ -77,8 +77,7 @@ export class WatchCoalescer {
       return;
     }
     const name = nameOf(receiver.spec);
-    const group = this.#groups.get(name) ?? newGroup();
-    this.#groups.set(name, group);
+    const group = this.#groups.getOrInsertComputed(name, () => newGroup());
     const { next } = receiver;
     const known = group.main === undefined ? [...group.behind] : [group.main, ...group.behind];
     const broadcast = known.find((candidate) => candidate.canServe(next));

@@ -44,15 +44,16 @@ export class WatchService {
 
   /** Number of client watches that share another client's upstream watch. */
   get joinedCount(): number {
-    return [...this.#groups.values()].reduce((sum, { coalescer }) => sum + coalescer.joinedCount, 0);
+    return this.#groups.values().reduce((sum, { coalescer }) => sum + coalescer.joinedCount, 0);
   }
 
   watch(requests: AsyncIterable<WatchRequest>, context: CallContext): AsyncIterable<EncodedMessage> {
     const { upstream, namespace, clock, queuePool, memory } = this.#options;
     const metadata = credentialsOf(context);
     const credentialsKey = credentialsKeyOf(metadata);
-    const group = this.#groups.get(credentialsKey) ?? this.#createGroup(metadata, memory.reserveStream(context));
-    this.#groups.set(credentialsKey, group);
+    const group = this.#groups.getOrInsertComputed(credentialsKey, () =>
+      this.#createGroup(metadata, memory.reserveStream(context)),
+    );
     const client: ClientWatches = new ClientWatches(requests, {
       coalescer: group.coalescer,
       createCoalescer: () => this.#createCoalescer(metadata, () => client.failIfLeaderRequired()),

@@ -367,10 +367,10 @@ export function differingOf(
   uncounted: readonly bigint[] = [],
 ): readonly bigint[] {
   const byHash = new Map<number, bigint[]>();
-  for (const { id, hash } of hashes) byHash.set(hash, [...(byHash.get(hash) ?? []), id]);
+  for (const { id, hash } of hashes) byHash.getOrInsert(hash, []).push(id);
   if (byHash.size <= 1) return [];
   const votesOf = (ids: readonly bigint[]): number => ids.filter((id) => !uncounted.includes(id)).length;
-  const majority = [...byHash.values()].find((ids) => votesOf(ids) > memberCount / 2);
+  const majority = byHash.values().find((ids) => votesOf(ids) > memberCount / 2);
   if (majority === undefined) return [0n];
   return hashes.map(({ id }) => id).filter((id) => !majority.includes(id));
 }

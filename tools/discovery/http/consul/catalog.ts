@@ -122,8 +122,7 @@ export class ConsulCatalog {
       if (names.size === 0) this.#namesByLowerCase.delete(lowerCase);
       return before !== undefined;
     }
-    const counts = this.#tagCounts.get(name) ?? new Map<string, number>();
-    this.#tagCounts.set(name, counts);
+    const counts = this.#tagCounts.getOrInsertComputed(name, () => new Map<string, number>());
     let isChanged = before === undefined;
     // Additions come first, so that the count of a tag that an updated instance keeps does not reach 0.
     for (const tag of added.flatMap(({ tags }) => tags)) {

@@ -36,8 +36,7 @@ const weightConversions = new WeakMap<readonly Instance[], (instance: Instance) 
 /** Returns the integer weight, which is the only field of a record that depends on the other instances. */
 export function weightOf(instance: Instance, view: RegistryView): number {
   const instances = view.allInstances(instance.service);
-  const convert = weightConversions.get(instances) ?? integerWeights(instances, 1);
-  weightConversions.set(instances, convert);
+  const convert = weightConversions.getOrInsertComputed(instances, () => integerWeights(instances, 1));
   return convert(instance);
 }
 

@@ -71,7 +71,7 @@ export class RegistrationIndex {
         }
       }
       for (const instance of added) {
-        for (const key of keysOf(instance)) this.#byKey.set(key, (this.#byKey.get(key) ?? new Set()).add(instance));
+        for (const key of keysOf(instance)) this.#byKey.getOrInsertComputed(key, () => new Set()).add(instance);
       }
       this.#size += after.length - before.length;
       if (after.length === 0) this.#byService.delete(name);
