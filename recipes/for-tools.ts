@@ -55,7 +55,7 @@ export { isOwnerFailing, shardStatusOf } from "./inspect/shard-status.ts";
 export { confirmRecipe, countRecords, identifyRecord } from "./inspect/stored-records.ts";
 export { isAllowed } from "./internal/denied-lease.ts";
 export { readLeases } from "./internal/read-leases.ts";
-export { retryRead, timeLimit, waitForCluster } from "./internal/waiting.ts";
+export { retryRead, waitForCluster } from "./internal/waiting.ts";
 export type { JobInstance, StoredJob } from "./jobs/job-info.ts";
 export { maxResults as maxJobResults } from "./jobs/job-records.ts";
 export { type HolderInfo, parseHolder } from "./ownership/contenders.ts";

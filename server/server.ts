@@ -9,8 +9,9 @@ import { descriptorsInUse, maxDescriptors } from "../lib/process/system-descript
 import { prepareForTransfers } from "../lib/process/system-thread.ts";
 import { createRandom } from "../lib/seeded-random.ts";
 import type { Clock } from "../lib/time/clock.ts";
+import { keepProcessAlive } from "../lib/time/keep-process-alive.ts";
 import { sleepUnref } from "../lib/time/sleep.ts";
-import { keepProcessAlive, systemClock } from "../lib/time/system-clock.ts";
+import { systemClock } from "../lib/time/system-clock.ts";
 import { Snapshots } from "./backup/snapshots.ts";
 import type { MemberConfig } from "./config.ts";
 import type { RoleState } from "./core/raft/types.ts";
@@ -35,6 +36,7 @@ import {
 import { beginHistory, publish } from "./lifecycle/bootstrap/publish.ts";
 import { recordDamage } from "./lifecycle/bootstrap/repair.ts";
 import { openRestoreFence, type RestoreFence } from "./lifecycle/bootstrap/restore-fence.ts";
+import { CleanupStack } from "./lifecycle/cleanup-stack.ts";
 import { type MemberContext, randomId } from "./lifecycle/context.ts";
 import { countRun, forgetCrashes, hasCrashedRepeatedly } from "./lifecycle/datadir/crash-count.ts";
 import {
@@ -44,7 +46,6 @@ import {
   recoveryAdvice,
   StartError,
 } from "./lifecycle/datadir/identity.ts";
-import { DisposableStack } from "./lifecycle/disposable-stack.ts";
 import type { Env, MemberDirs } from "./lifecycle/env.ts";
 import {
   checkClusterRecord,
@@ -201,12 +202,12 @@ async function startOrRestore(config: MemberConfig, options: StartOptions): Prom
 /** Like {@link startMember}, with the given environment. A member that needs a repair fails, and is repaired by its next start. */
 export async function startMemberOn(env: Env, config: MemberConfig, options: StartOptions): Promise<OpenMember> {
   options.signal?.throwIfAborted();
-  const parts = new DisposableStack();
+  const parts = new CleanupStack();
   // A fatal error during startup rejects the start, which would otherwise wait forever for a leader.
   const failed = Promise.withResolvers<never>();
   failed.promise.catch(() => undefined);
   // A joining member may wait for its peers before it has opened anything that keeps the process alive.
-  const endWait = keepProcessAlive();
+  const processRef = keepProcessAlive();
   let isStarted = false;
   let wasRemoved = false;
   const onFailed = (error: unknown): void => {
@@ -239,7 +240,7 @@ export async function startMemberOn(env: Env, config: MemberConfig, options: Sta
     late.cancel();
     throw error;
   } finally {
-    endWait();
+    processRef.cancel();
   }
 }
 
@@ -248,7 +249,7 @@ async function buildMember(
   env: Env,
   config: MemberConfig,
   { logger: rootLogger, logLevel, onFailed, onRemoved }: Required<Omit<StartOptions, "signal">>,
-  parts: DisposableStack,
+  parts: CleanupStack,
 ): Promise<OpenMember> {
   const { clock } = env;
   const random = createRandom(randomInt(2 ** 32));

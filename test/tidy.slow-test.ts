@@ -316,8 +316,8 @@ test("the SDK and the recipes use no timers, time or randomness of Node.js direc
   const timers = /(?<!\.)\bset(Timeout|Interval|Immediate)\b(?!\(\w+: |" \| )|node:timers|AbortSignal\.timeout/;
   const time = /Date\.now|new Date\(\)|performance\.now|hrtime/;
   const random = /Math\.random|\brandom(UUID|Bytes|Int|Fill)|getRandomValues/;
-  assert.deepEqual(clientFilesWith(timers), ["lib/time/timers.ts"]);
-  assert.deepEqual(clientFilesWith(time), ["lib/time/timers.ts"]);
+  assert.deepEqual(clientFilesWith(timers), ["lib/time/global-clock.ts", "lib/time/keep-process-alive.ts"]);
+  assert.deepEqual(clientFilesWith(time), ["lib/time/global-clock.ts"]);
   // Encryption keys must be unpredictable even in a test. The backoff formula has a default for the server and the CLI.
   const randomFiles = ["lib/random.ts", "lib/time/backoff.ts", "recipes/config/releases/release-secrets.ts"];
   assert.deepEqual(clientFilesWith(random), randomFiles);
@@ -351,7 +351,7 @@ const systemTimeUsers: { readonly [prefix: string]: string } = {
 
 test("the SDK and the recipes take time and randomness from their client", () => {
   const prefixes = Object.keys(systemTimeUsers);
-  const users = clientFilesWith(/\bsystem(Clock|Random|Timing)\b/);
+  const users = clientFilesWith(/\b(globalClock|system(Clock|Random|Timing))\b/);
   const owners = users.map((file) => prefixes.find((prefix) => file.startsWith(prefix)) ?? file);
   assert.deepEqual([...new Set(owners)].sort(), prefixes.sort());
 });

@@ -2,8 +2,8 @@
 // up, until it settles.
 
 import { TransientMap } from "../collections/transient-map.ts";
-import { type Clock } from "../time/clock.ts";
-import { waitAtMost } from "../time/timers.ts";
+import type { Clock } from "../time/clock.ts";
+import { waitAtMost } from "../time/time-limit.ts";
 import { type CancelSignal, createDeferred } from "./abort.ts";
 
 export class Waiters {

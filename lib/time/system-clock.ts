@@ -1,4 +1,5 @@
-// The real clock. Its timers are unref'd by default; only open sockets and files keep the process alive.
+// The real clock of the server and the tools; clients use global-clock.ts.
+// Its timers are unref'd by default; only open sockets and files keep the process alive.
 import { performance } from "node:perf_hooks";
 import type { Clock } from "./clock.ts";
 import { longTimersOf } from "./timers.ts";
@@ -15,9 +16,3 @@ export const systemClock: Clock = {
     setImmediate(callback);
   },
 };
-
-/** Keeps the process alive while only unref'd timers are pending. Returns a function that releases it. */
-export function keepProcessAlive(): () => void {
-  const timer = systemClock.setTimer(Infinity, () => undefined, { ref: true });
-  return () => timer.cancel();
-}

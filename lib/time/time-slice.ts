@@ -2,8 +2,8 @@
 // delay keepalives and the application's requests until all of it has been processed.
 
 import { isPromiseLike } from "../async/maybe-promise.ts";
-import { type Clock } from "./clock.ts";
-import { nextIoTurn, systemClock } from "./timers.ts";
+import type { Clock } from "./clock.ts";
+import { globalClock, nextIoTurn } from "./global-clock.ts";
 
 const sliceMs = 10;
 /** The number of items between two readings of the clock. It also limits the concurrency of an asynchronous codec. */
@@ -15,7 +15,7 @@ let slice: { readonly startMs: number; readonly ended: Promise<void> } | undefin
 /** Await this before each unit of work. It waits for pending I/O once the current slice is used up. */
 export function yieldIfBusy(clock: Clock): Promise<void> | undefined {
   // Virtual time must not depend on how long the work really takes.
-  if (clock !== systemClock) return undefined;
+  if (clock !== globalClock) return undefined;
   slice ??= {
     startMs: clock.nowMs(),
     ended: new Promise<void>((resolve) => nextIoTurn(resolve)).then(() => {

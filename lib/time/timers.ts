@@ -1,8 +1,8 @@
-// Waits and timers on a `Clock`, and the clock that clients use by default.
+// Waits and timers on a `Clock`.
 
-import * as timers from "node:timers";
-import { type CancelSignal, onAbort } from "../async/abort.ts";
+import type { CancelSignal } from "../async/abort.ts";
 import type { Clock, Timer } from "./clock.ts";
+import { limitWait } from "./time-limit.ts";
 
 /** Longest delay that `setTimeout` accepts. A longer one would fire immediately. */
 export const maxTimerMs = 2 ** 31 - 1;
@@ -22,55 +22,6 @@ export function longTimersOf(host: Pick<typeof globalThis, "setTimeout" | "clear
   };
 }
 
-/** The real clock. It looks up the global functions on each use, so the fake timers of a test runner apply to it. */
-export const systemClock: Clock = {
-  nowMs: () => performance.now(),
-  wallMs: () => Date.now(),
-  setTimer: longTimersOf(globalThis),
-  nextTurn: (callback) => void setImmediate(callback),
-};
-
-/** Like `nextTurn`, for sending data. That is I/O, so it must not wait for a test to advance its clock or fake timers. */
-export const nextIoTurn: Clock["nextTurn"] = timers.setImmediate;
-
-/** Without holders, the timer ends after this time, so that it retains neither this module nor a caller's context. */
-const processRefLingerMs = 1000;
-const { setInterval: setRealInterval, clearInterval: clearRealInterval } = timers;
-
-/** One timer for all that keep the process alive, because creating a referenced timer for each call is slow. */
-class ProcessRef {
-  #holders = 0;
-  #timer: NodeJS.Timeout | undefined;
-
-  hold(): Timer {
-    if (this.#holders++ === 0) (this.#timer ??= setRealInterval(() => this.#endIfUnused(), processRefLingerMs)).ref();
-    let isHeld = true;
-    const cancel = (): void => {
-      if (isHeld && --this.#holders === 0) this.#timer?.unref();
-      isHeld = false;
-    };
-    return { cancel };
-  }
-
-  #endIfUnused(): void {
-    if (this.#holders > 0) return;
-    clearRealInterval(this.#timer);
-    this.#timer = undefined;
-  }
-}
-
-/** The simulator replaces `hold`, because its crashed clients never cancel. */
-export const sharedProcessRef = new ProcessRef();
-
-/** Keeps the process alive until the returned timer is canceled. No time is measured, so it needs no client's clock. */
-export const keepProcessAlive = (): Timer => sharedProcessRef.hold();
-
-/** Keeps the process alive until `promise` settles. All other timers and all sockets of the SDK are unreferenced. */
-export function keepAliveDuring<T>(promise: Promise<T>): Promise<T> {
-  const timer = keepProcessAlive();
-  return promise.finally(() => timer.cancel());
-}
-
 /**
  * Resolves after `ms`, or as soon as `signal` aborts. It never rejects: check the signal to tell the two apart.
  *
@@ -78,37 +29,7 @@ export function keepAliveDuring<T>(promise: Promise<T>): Promise<T> {
  */
 export function sleep(clock: Clock, ms: number, signal?: CancelSignal, { ref = true } = {}): Promise<void> {
   return new Promise((resolve) => {
-    if (signal?.aborted) return resolve();
-    let stopListening: (() => void) | undefined;
-    const done = (): void => {
-      timer.cancel();
-      stopListening?.();
-      resolve();
-    };
-    const timer = clock.setTimer(ms, done, { ref });
-    stopListening = onAbort(signal, done);
-  });
-}
-
-/**
- * Applies one caller's timeout and signal to work that callers share. Resolves with `undefined` if either ends the wait,
- * and otherwise settles like `promise`. The timer does not keep the process alive.
- */
-export function waitAtMost<T>(
-  clock: Clock,
-  promise: Promise<T>,
-  timeoutMs: number,
-  signal: CancelSignal | undefined,
-): Promise<{ readonly value: T } | undefined> {
-  let timer: Timer;
-  let stopListening: () => void;
-  return new Promise<{ readonly value: T } | undefined>((resolve, reject) => {
-    timer = clock.setTimer(timeoutMs, () => resolve(undefined));
-    stopListening = onAbort(signal, () => resolve(undefined));
-    promise.then((value) => resolve({ value }), reject);
-  }).finally(() => {
-    timer.cancel();
-    stopListening();
+    limitWait(clock, ms, { signal, ref }, () => resolve());
   });
 }
 
@@ -124,11 +45,4 @@ export function repeat(clock: Clock, intervalMs: number, callback: () => void, {
   };
   let timer = clock.setTimer(intervalMs, tick, { ref });
   return { cancel: () => timer.cancel() };
-}
-
-/** Like `AbortSignal.timeout`, on the given clock. */
-export function timeoutSignal(clock: Clock, ms: number): AbortSignal {
-  const controller = new AbortController();
-  clock.setTimer(ms, () => controller.abort(new DOMException(`timed out after ${ms} ms`, "TimeoutError")));
-  return controller.signal;
 }

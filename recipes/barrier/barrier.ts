@@ -1,7 +1,7 @@
 // A barrier is a single key that blocks waiters until it is deleted. The layout matches etcd's Go recipes.
 
 import { randomUuid } from "../../lib/random.ts";
-import { timeoutSignal } from "../../lib/time/timers.ts";
+import { TimeLimit } from "../../lib/time/time-limit.ts";
 import { type CallOptions, type Client, compare, op } from "../../sdk/index.ts";
 import { checkOptions } from "../../sdk/internal/options.ts";
 import { waitTimeoutError } from "../errors.ts";
@@ -95,7 +95,7 @@ export class Barrier {
       const result = await retry(deadline, attempt, { onFailure });
       if (attempts > 1) {
         // An earlier attempt may still arrive. After a release it would hold the barrier again, with no one to release it.
-        const signal = timeoutSignal(this.#client.clock, maxRequestDelayMs);
+        const { signal } = new TimeLimit(this.#client.clock, maxRequestDelayMs);
         cleanOrphanKey(
           this.#client,
           this.name,

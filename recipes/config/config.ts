@@ -6,9 +6,9 @@ import { raceAbort } from "../../lib/async/abort.ts";
 import { bindContext } from "../../lib/async/bind-context.ts";
 import { safeEmit } from "../../lib/async/safe-emit.ts";
 import { type Backoff, backoffMs } from "../../lib/time/backoff.ts";
-import { type Timer } from "../../lib/time/clock.ts";
+import type { Timer } from "../../lib/time/clock.ts";
+import { keepAliveDuring } from "../../lib/time/keep-process-alive.ts";
 import { yieldIfBusy } from "../../lib/time/time-slice.ts";
-import { keepAliveDuring } from "../../lib/time/timers.ts";
 import { isPromiseLike } from "../../sdk/for-recipes.ts";
 import {
   type CallOptions,

@@ -3,7 +3,7 @@
 
 import { readFileIfExists, replaceFile } from "../../lib/files/atomic-file.ts";
 import { checkJsonDepth } from "../../lib/text/json-fields.ts";
-import { systemClock } from "../../lib/time/timers.ts";
+import { globalClock } from "../../lib/time/global-clock.ts";
 import type { ConfigSourceState, LiveConfigSource } from "./config-sources.ts";
 import { type ConfigTree, isTree } from "./config-tree.ts";
 import { parseValue, type SourceTexts } from "./config-value.ts";
@@ -28,7 +28,7 @@ const formatVersion = 1;
 export async function saveLastGood(path: string, sources: readonly SavedSource[]): Promise<void> {
   const stored = {
     version: formatVersion,
-    savedAt: new Date(systemClock.wallMs()).toISOString(),
+    savedAt: new Date(globalClock.wallMs()).toISOString(),
     // `clusterId` is unused, but other readers of this format version require it.
     sources: sources.map((source) => ({ ...source, clusterId: "0", revision: `${source.revision}` })),
   };

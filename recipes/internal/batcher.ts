@@ -2,8 +2,9 @@
 
 import { onAbort } from "../../lib/async/abort.ts";
 import { bindContext } from "../../lib/async/bind-context.ts";
-import { type Timer } from "../../lib/time/clock.ts";
-import { keepAliveDuring, maxTimerMs, sleep } from "../../lib/time/timers.ts";
+import type { Timer } from "../../lib/time/clock.ts";
+import { keepAliveDuring } from "../../lib/time/keep-process-alive.ts";
+import { maxTimerMs, sleep } from "../../lib/time/timers.ts";
 import { toMs } from "../../sdk/for-recipes.ts";
 import { AbortError, type CallOptions, type Client } from "../../sdk/index.ts";
 import { runDetached } from "../../sdk/internal/async-context.ts";

@@ -7,7 +7,8 @@
 import type { Cron } from "croner";
 import { onAbort } from "../../lib/async/abort.ts";
 import { safeEmit } from "../../lib/async/safe-emit.ts";
-import { repeat, sleep, waitAtMost } from "../../lib/time/timers.ts";
+import { waitAtMost } from "../../lib/time/time-limit.ts";
+import { repeat, sleep } from "../../lib/time/timers.ts";
 import { createDeadlineSignal, toMs } from "../../sdk/for-recipes.ts";
 import {
   type CallOptions,
@@ -270,7 +271,7 @@ export class Schedule
   async #close(gracePeriodMs: number): Promise<boolean> {
     this.#closeCalled.abort();
     // The singleton keeps the process alive meanwhile.
-    const finished = await waitAtMost(this.#client.clock, this.#running, gracePeriodMs, undefined);
+    const finished = await waitAtMost(this.#client.clock, this.#running, gracePeriodMs);
     await this.#singleton.close();
     return finished !== undefined;
   }

@@ -4,7 +4,8 @@
 import { onAbort } from "../../lib/async/abort.ts";
 import { safeEmit } from "../../lib/async/safe-emit.ts";
 import { backoffMs, noJitter } from "../../lib/time/backoff.ts";
-import { keepAliveDuring, sleep } from "../../lib/time/timers.ts";
+import { keepAliveDuring } from "../../lib/time/keep-process-alive.ts";
+import { sleep } from "../../lib/time/timers.ts";
 import { createDeadlineSignal, type DeadlineSignal, toMs } from "../../sdk/for-recipes.ts";
 import { type CallOptions, type Client, type Duration, op, type QuorateError } from "../../sdk/index.ts";
 import { ContextEmitter } from "../../sdk/internal/async-context.ts";

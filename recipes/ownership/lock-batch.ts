@@ -5,9 +5,9 @@
 // - A batch overtakes nobody, because its callers were all waiting before that rewrite.
 // - A release is confirmed by a later request, so a holder still learns that its key was deleted.
 
+import { TimeLimit } from "../../lib/time/time-limit.ts";
 import { sleep } from "../../lib/time/timers.ts";
 import { runDetached } from "../../sdk/internal/async-context.ts";
-import { anySignal, timeLimit } from "../internal/waiting.ts";
 import type { LocalQueue } from "./local-queue.ts";
 import type { KeyOutcome, QueueEntry } from "./queue-entry.ts";
 
@@ -87,8 +87,7 @@ export class LockBatch {
     const { session, leaving } = this.#entry;
     const { clock } = session.client;
     const startMs = clock.nowMs();
-    const limit = timeLimit(clock, reserveTimeoutMs);
-    using signal = anySignal(limit, leaving);
+    using signal = new TimeLimit(clock, reserveTimeoutMs, { signal: leaving, ref: true });
     const rewrite = this.#entry.rewriteIfLast();
     const reserveOne = async (): Promise<void> => {
       const { succeeded, revision } = await rewrite.commit({ signal });
@@ -96,7 +95,6 @@ export class LockBatch {
     };
     // A failure only shortens the batch. The callers that are left join by themselves, and report a lasting error.
     await Promise.allSettled(Array.from({ length: count }, reserveOne));
-    limit.dispose();
     // Without tokens this session joins again so soon that it would overtake the rewrites of the next, and so on.
     this.#queue.joinDelayMs = this.#lastToken === 0n ? Math.min(clock.nowMs() - startMs, maxBatchMs) : 0;
     this.start();

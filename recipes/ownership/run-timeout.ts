@@ -1,6 +1,6 @@
 // The time limit of a callback that runs under locks. It has the meaning of a schedule's `runTimeout`.
 
-import { keepAliveDuring } from "../../lib/time/timers.ts";
+import { keepAliveDuring } from "../../lib/time/keep-process-alive.ts";
 import type { CallOptions, Duration } from "../../sdk/index.ts";
 import { checkCallOptions } from "../../sdk/internal/options.ts";
 import { warnFor } from "../../sdk/internal/warn.ts";

@@ -3,7 +3,8 @@
 import { setMaxListeners } from "node:events";
 import { createDeferred, onAbort, raceAbort } from "../../lib/async/abort.ts";
 import { safeEmit } from "../../lib/async/safe-emit.ts";
-import { keepAliveDuring, sleep } from "../../lib/time/timers.ts";
+import { keepAliveDuring } from "../../lib/time/keep-process-alive.ts";
+import { sleep } from "../../lib/time/timers.ts";
 import { toMs } from "../../sdk/for-recipes.ts";
 import { type CallOptions, ClosedError, type Duration } from "../../sdk/index.ts";
 import { ContextEmitter, runDetached } from "../../sdk/internal/async-context.ts";

@@ -2,7 +2,8 @@
 
 import { constants } from "node:os";
 import { isMainThread } from "node:worker_threads";
-import { nextTurn, systemClock } from "../../lib/time/timers.ts";
+import { globalClock } from "../../lib/time/global-clock.ts";
+import { nextTurn } from "../../lib/time/timers.ts";
 import { InvalidArgumentError, QuorateError } from "../../sdk/index.ts";
 import { sharedState } from "../../sdk/internal/copies.ts";
 
@@ -31,10 +32,10 @@ export function exitOn(signals: readonly NodeJS.Signals[], close: () => Promise<
   let firstMs: number | undefined;
   const onSignal = async (): Promise<void> => {
     if (firstMs !== undefined) {
-      if (systemClock.nowMs() - firstMs > repeatedSignalMs) process.exit(1);
+      if (globalClock.nowMs() - firstMs > repeatedSignalMs) process.exit(1);
       return;
     }
-    firstMs = systemClock.nowMs();
+    firstMs = globalClock.nowMs();
     // A process can have several services, also from different copies of this package. The last one exits.
     const closing = sharedState(globalThis, "exiting services", () => new Set()).add(close);
     await close().catch((error: Error) => {
@@ -44,7 +45,7 @@ export function exitOn(signals: readonly NodeJS.Signals[], close: () => Promise<
     });
     closing.delete(close);
     // Node.js prints warnings on a later tick, so exiting now would discard them.
-    await nextTurn(systemClock);
+    await nextTurn(globalClock);
     if (closing.size === 0) process.exit();
   };
   for (const signal of signals) process.on(signal, onSignal);

@@ -1,6 +1,8 @@
 // A member of a set of shards: its sessions, the loops that plan and write, and its shutdown.
 
-import { keepAliveDuring, sleep, waitAtMost } from "../../lib/time/timers.ts";
+import { keepAliveDuring } from "../../lib/time/keep-process-alive.ts";
+import { waitAtMost } from "../../lib/time/time-limit.ts";
+import { sleep } from "../../lib/time/timers.ts";
 import { toMs } from "../../sdk/for-recipes.ts";
 import { type CallOptions, type Client, type Duration, InvalidArgumentError, QuorateError } from "../../sdk/index.ts";
 import { checkCallOptions, checkOptions, checkPositiveInteger, checkType } from "../../sdk/internal/options.ts";
@@ -278,7 +280,7 @@ export class Shards<State = void> extends ShardMap {
     // Thousands of releases take longer than the timeout, so it limits only the time without progress.
     for (let owned = Number.POSITIVE_INFINITY; this.#pool.ownedCount < owned;) {
       owned = this.#pool.ownedCount;
-      if (await waitAtMost(this.client.clock, this.#left, cleanupTimeoutMs, undefined)) return;
+      if (await waitAtMost(this.client.clock, this.#left, cleanupTimeoutMs)) return;
     }
     this.#warn(`failed to confirm the release of the shards of ${this.name}; retrying until the session expires`);
   }

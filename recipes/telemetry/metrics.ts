@@ -1,7 +1,7 @@
 // Prometheus metrics for the clients and recipes in this process. The caller passes in prom-client, because the metrics
 // must be registered with the same copy that serves the program's `/metrics` endpoint.
 
-import { systemClock } from "../../lib/time/timers.ts";
+import { globalClock } from "../../lib/time/global-clock.ts";
 import type { SessionLostReason } from "../../sdk/index.ts";
 import { checkOptions } from "../../sdk/internal/options.ts";
 import { warn } from "../../sdk/internal/warn.ts";
@@ -355,7 +355,7 @@ function jobListeners({ counter, timestamp, latestTime, grouped, groupLabel }: I
     job: ({ kind, event, name, count }) => {
       const labels = { kind, event, ...groupLabel(name) };
       onJob(labels, count);
-      onJobAt(labels, new Date(systemClock.wallMs()));
+      onJobAt(labels, new Date(globalClock.wallMs()));
     },
     "job-failing": ({ kind, name, failedAt }) => onFailingAt({ kind, ...groupLabel(name) }, failedAt),
     "job-run": ({ kind, name, state, failures }) => {

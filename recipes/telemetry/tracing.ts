@@ -2,7 +2,7 @@
 // the copy that the program's exporters are registered with. Call spans follow the RPC semantic conventions.
 
 import { AsyncLocalStorage } from "node:async_hooks";
-import { systemClock } from "../../lib/time/timers.ts";
+import { globalClock } from "../../lib/time/global-clock.ts";
 import type { CallDiagnostics } from "../../sdk/for-recipes.ts";
 import { detachedWork, runDetached } from "../../sdk/internal/async-context.ts";
 import { checkOptions } from "../../sdk/internal/options.ts";
@@ -82,7 +82,7 @@ export function traceSpans(
 
   const onCall = (call: CallDiagnostics): void => {
     if (detached.getStore() && [undefined, inheritedSpan].includes(activeSpan())) return;
-    const endMs = systemClock.wallMs();
+    const endMs = globalClock.wallMs();
     const span = start(call.method.slice(1), SpanKind.CLIENT, endMs - call.durationMs, attributesOf(call));
     if (call.error !== undefined) fail(span, call.error);
     span?.end(endMs);
@@ -90,7 +90,7 @@ export function traceSpans(
 
   const onRequest = (request: RequestDiagnostics): void => {
     const { protocol, service, method, durationMs, status } = request;
-    const endMs = systemClock.wallMs();
+    const endMs = globalClock.wallMs();
     const name = protocol === "grpc" ? method.slice(1) : `${method} ${service}`;
     const span = start(name, SpanKind.CLIENT, endMs - durationMs, requestAttributesOf(request));
     const isError = status === undefined || (protocol === "grpc" ? status !== 0 : status >= 400);
@@ -103,7 +103,7 @@ export function traceSpans(
   };
 
   const onOwnership = ({ kind, event, name, token, durationMs, error }: OwnershipDiagnostics): void => {
-    const nowMs = systemClock.wallMs();
+    const nowMs = globalClock.wallMs();
     const attributes = { "quorate.kind": kind, "quorate.name": name, "quorate.token": String(token) };
     const id = `${kind} ${token} ${name}`;
     if (event === "held" || event === "failed") {

@@ -4,7 +4,8 @@
 // It does not use internal/list-watch.ts, which loads a whole range into memory in key order.
 
 import { raceAbort } from "../../lib/async/abort.ts";
-import { keepAliveDuring, waitAtMost } from "../../lib/time/timers.ts";
+import { keepAliveDuring } from "../../lib/time/keep-process-alive.ts";
+import { waitAtMost } from "../../lib/time/time-limit.ts";
 import { isPromiseLike, nextPageLimit, readFittingPage } from "../../sdk/for-recipes.ts";
 import {
   bytesCodec,

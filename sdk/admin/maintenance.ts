@@ -1,7 +1,7 @@
 // The Maintenance service: status, alarms, defragmentation, hashes and snapshots.
 
 import { createDeferred, type Deferred, onAbort } from "../../lib/async/abort.ts";
-import { keepAliveDuring, keepProcessAlive } from "../../lib/time/timers.ts";
+import { keepAliveDuring, keepProcessAlive } from "../../lib/time/keep-process-alive.ts";
 import {
   AlarmRequest_AlarmAction,
   AlarmType,

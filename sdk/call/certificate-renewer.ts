@@ -6,8 +6,8 @@ import { readFile, realpath } from "node:fs/promises";
 import { hostname } from "node:os";
 import { resolve } from "node:path";
 import { decodeLossily } from "../../lib/text/decode.ts";
-import { type Timer } from "../../lib/time/clock.ts";
-import { waitAtMost } from "../../lib/time/timers.ts";
+import type { Timer } from "../../lib/time/clock.ts";
+import { waitAtMost } from "../../lib/time/time-limit.ts";
 import { CertificatesDefinition } from "../../proto/gen/quoratepb/certificate.ts";
 import { expiryMsOf, firstIssuedMsOf, renewalTtlMsOf } from "../../proto/renewable-certificate.ts";
 import {
@@ -64,7 +64,7 @@ export class CertificateRenewer {
   async close(timeoutMs: number): Promise<void> {
     this.#timer?.cancel();
     // A `tls` function may never return.
-    await waitAtMost(this.#options.invoker.clock, this.#running ?? Promise.resolve(), timeoutMs, undefined);
+    await waitAtMost(this.#options.invoker.clock, this.#running ?? Promise.resolve(), timeoutMs);
     this.#closed.abort();
     this.#timer?.cancel();
   }

@@ -4,7 +4,8 @@
 // A lower revision alone proves nothing, because the member may be lagging. A mismatch is reported only if a request
 // that goes through Raft also returns the lower revision.
 
-import { sleep, waitAtMost } from "../../lib/time/timers.ts";
+import { waitAtMost } from "../../lib/time/time-limit.ts";
+import { sleep } from "../../lib/time/timers.ts";
 import { type ResponseHeader, TxnRequest, TxnResponse } from "../../proto/gen/etcdserverpb/rpc.ts";
 import type { LineageResponse } from "../../proto/gen/quoratepb/lineage.ts";
 import type { Connection, Metadata, UnaryOptions } from "../connection/connection.ts";

@@ -1,7 +1,7 @@
 // Exchanges the username and password for an auth token. The token is shared by all calls and replaced when a member
 // rejects it.
 
-import { waitAtMost } from "../../lib/time/timers.ts";
+import { waitAtMost } from "../../lib/time/time-limit.ts";
 import { QuorateError, TimeoutError } from "../errors.ts";
 import { runDetached } from "../internal/async-context.ts";
 import type { InternalCallOptions } from "../internal/options.ts";

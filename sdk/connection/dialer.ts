@@ -21,7 +21,8 @@ import {
 import { onAbort } from "../../lib/async/abort.ts";
 import { withLookupHints } from "../../lib/net/own-address.ts";
 import { serverNameOptions } from "../../lib/net/server-name.ts";
-import { maxTimerMs, nextIoTurn } from "../../lib/time/timers.ts";
+import { nextIoTurn } from "../../lib/time/global-clock.ts";
+import { maxTimerMs } from "../../lib/time/timers.ts";
 import type { TlsOptions } from "../options.ts";
 import type { Address, HttpProxy } from "./address.ts";
 import { explainConnectFailure, explainGoaway, parseConnectError } from "./connect-failure.ts";

@@ -11,8 +11,8 @@ import {
 } from "nice-grpc-common";
 import { onAbort, raceAbort } from "../../lib/async/abort.ts";
 import { bindContext } from "../../lib/async/bind-context.ts";
-import { type Clock } from "../../lib/time/clock.ts";
-import { nextIoTurn } from "../../lib/time/timers.ts";
+import type { Clock } from "../../lib/time/clock.ts";
+import { nextIoTurn } from "../../lib/time/global-clock.ts";
 import {
   ackDelayShare,
   type Connect,

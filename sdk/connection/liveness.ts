@@ -2,8 +2,9 @@
 // error, and a partitioned member keeps its connections alive, so both take health checks.
 
 import type { CancelSignal } from "../../lib/async/abort.ts";
-import { type Clock, type Timer } from "../../lib/time/clock.ts";
-import { nextTurn, repeat, sleep, waitAtMost } from "../../lib/time/timers.ts";
+import type { Clock, Timer } from "../../lib/time/clock.ts";
+import { waitAtMost } from "../../lib/time/time-limit.ts";
+import { nextTurn, repeat, sleep } from "../../lib/time/timers.ts";
 import { runDetached } from "../internal/async-context.ts";
 import { ackDelayShare, type Headers, type PendingCall, type UnaryRequest } from "../internal/transport.ts";
 import type { Activity } from "./activity.ts";

@@ -1,8 +1,9 @@
 // A value is encoded when it is passed, but an asynchronous schema judges it only later. Its write waits for that.
 
 import type { CancelSignal } from "../../lib/async/abort.ts";
-import { type Clock } from "../../lib/time/clock.ts";
-import { keepAliveDuring, waitAtMost } from "../../lib/time/timers.ts";
+import type { Clock } from "../../lib/time/clock.ts";
+import { keepAliveDuring } from "../../lib/time/keep-process-alive.ts";
+import { waitAtMost } from "../../lib/time/time-limit.ts";
 import { abortError } from "../call/server-errors.ts";
 import { timeoutMsOf } from "../call/unary-invoker.ts";
 import { TimeoutError } from "../errors.ts";

@@ -1,7 +1,7 @@
 // A local cache of a key range, kept up to date by a watch.
 
 import { safeEmit } from "../../lib/async/safe-emit.ts";
-import { keepAliveDuring } from "../../lib/time/timers.ts";
+import { keepAliveDuring } from "../../lib/time/keep-process-alive.ts";
 import { closedError } from "../call/server-errors.ts";
 import type { CodecError, QuorateError } from "../errors.ts";
 import { ContextEmitter } from "../internal/async-context.ts";

@@ -9,7 +9,7 @@ import { ReplicaError } from "../core/replica/errors.ts";
 import { StateError } from "../core/state/errors.ts";
 import { StorageError, type TableDump } from "../core/storage/backend.ts";
 import type { TableName } from "../core/storage/tables.ts";
-import { AbortError } from "../lib/abort.ts";
+import { CancelledError } from "../lib/abort.ts";
 import { Spool } from "../lib/spool.ts";
 import { ExportError, ExportThread } from "./export-thread.ts";
 import type { ExportWorkerData } from "./export-worker.ts";
@@ -41,7 +41,7 @@ export interface Snapshot {
   /**
    * Yields the file's contents, then its 32-byte SHA-256 as a separate chunk. Each chunk is valid only until the next
    * is requested.
-   * @throws ReplicaError, StateError or AbortError
+   * @throws ReplicaError, StateError or CancelledError
    */
   chunks(): AsyncIterable<Uint8Array>;
   /** Releases the snapshot, whether or not it was sent. Idempotent. */
@@ -98,7 +98,7 @@ export class Snapshots {
 
   #begin(product: ExportWorkerData["product"], signal: AbortSignal) {
     if (this.#isClosed) throw new ReplicaError("stopped");
-    if (signal.aborted) throw new AbortError();
+    if (signal.aborted) throw new CancelledError();
     if (this.#open.size >= (this.#options.maxConcurrent ?? 4)) throw new ReplicaError("too-many-requests");
     const { dir, clock, logger } = this.#options;
     const thread = new ExportThread(product);
@@ -166,7 +166,7 @@ export class Snapshots {
 
   /** Maps an error to the one that is reported to the client. */
   #failureOf(error: unknown, signal: AbortSignal): unknown {
-    if (signal.aborted) return new AbortError("the client cancelled the snapshot", { cause: error });
+    if (signal.aborted) return new CancelledError("the client cancelled the snapshot", { cause: error });
     if (!(error instanceof ExportError || error instanceof StorageError)) return error;
     if (error.code === "gone") return new ReplicaError(this.#isClosed ? "stopped" : "timed-out", error.message);
     this.#options.logger.log("error", "failed to create snapshot", { error: error.message });

@@ -1,6 +1,6 @@
 // Cancellation errors. Like Node's own APIs, they are identified by the name "AbortError".
 
-export class AbortError extends Error {
+export class CancelledError extends Error {
   override readonly name = "AbortError";
 
   constructor(message = "the operation was cancelled", options?: { readonly cause?: unknown }) {

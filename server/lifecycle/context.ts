@@ -8,7 +8,7 @@ import type { Backend } from "../core/storage/backend.ts";
 import type { PrometheusMetrics } from "../lib/metrics/prometheus-metrics.ts";
 import type { PeerVerifier } from "../peers/peer-verifier.ts";
 import type { RejoinFile } from "./bootstrap/rejoin-file.ts";
-import type { DisposableStack } from "./disposable-stack.ts";
+import type { CleanupStack } from "./cleanup-stack.ts";
 import type { Env } from "./env.ts";
 
 /** What every startup step gets. A step passes each component only the dependencies that it needs, by name. */
@@ -19,7 +19,7 @@ export interface MemberContext {
   readonly logger: StructuredLogger;
   readonly metrics: PrometheusMetrics;
   /** Cleanup functions, which run in reverse order when the member stops or its start fails. */
-  readonly parts: DisposableStack;
+  readonly parts: CleanupStack;
   readonly onFailed: (error: unknown) => void;
 }
 

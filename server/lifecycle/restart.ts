@@ -1,6 +1,7 @@
 // Restarts a member inside its process when it needs a repair, so that it heals without a supervisor.
 
-import { keepProcessAlive, systemClock } from "../../lib/time/system-clock.ts";
+import { keepProcessAlive } from "../../lib/time/keep-process-alive.ts";
+import { systemClock } from "../../lib/time/system-clock.ts";
 import { hasOpenFailed } from "../core/storage/open-guard.ts";
 import { RepairRequiredError } from "./bootstrap/repair.ts";
 
@@ -42,7 +43,7 @@ export async function startWithRepairs<Member extends Closable>(
   };
 
   const restart = async (corrupt: Member, cause: Error): Promise<void> => {
-    const endWait = keepProcessAlive();
+    const processRef = keepProcessAlive();
     const late = systemClock.setTimer(maxCloseMs, () => hooks.onFailed(cause));
     try {
       await corrupt.close().finally(() => late.cancel());
@@ -50,7 +51,7 @@ export async function startWithRepairs<Member extends Closable>(
     } catch (error) {
       if (!closed.signal.aborted) hooks.onFailed(error);
     } finally {
-      endWait();
+      processRef.cancel();
     }
   };
 

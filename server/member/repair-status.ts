@@ -4,8 +4,8 @@
 import { systemClock } from "../../lib/time/system-clock.ts";
 import { repairWaitText } from "../lib/repair-wait-text.ts";
 import { localRejoinFile, readRejoinFile } from "../lifecycle/bootstrap/rejoin-file.ts";
+import { CleanupStack } from "../lifecycle/cleanup-stack.ts";
 import type { MemberContext } from "../lifecycle/context.ts";
-import { DisposableStack } from "../lifecycle/disposable-stack.ts";
 import { requireListedHost } from "../services/http/http-access.ts";
 import { ConnectionMux } from "../transport/connection-mux.ts";
 import { GrpcServer } from "../transport/grpc-server.ts";
@@ -20,7 +20,7 @@ const maxConnections = 128;
 export class RepairStatus {
   readonly #context: MemberContext;
   readonly #dir: string;
-  readonly #parts = new DisposableStack();
+  readonly #parts = new CleanupStack();
   /** Undefined until the ports are open. */
   #reason: string | undefined;
 

@@ -5,12 +5,13 @@
 
 import { Heap } from "../../lib/collections/heap.ts";
 import type { Clock, Timer } from "../../lib/time/clock.ts";
-import { keepProcessAlive, systemClock } from "../../lib/time/system-clock.ts";
+import { keepProcessAlive } from "../../lib/time/keep-process-alive.ts";
+import { systemClock } from "../../lib/time/system-clock.ts";
 
 interface PendingTimer {
   readonly callback: () => void;
   /** Set for a timer that keeps the process alive. */
-  readonly release: (() => void) | undefined;
+  readonly processRef: Timer | undefined;
 }
 
 /** Maximum lateness of a timer. A member treats twice this delay as a stall. */
@@ -67,7 +68,7 @@ export class TestClock implements Clock {
   }
 
   setTimer(delayMs: number, callback: () => void, options?: { readonly ref?: boolean }): Timer {
-    const timer: PendingTimer = { callback, release: options?.ref ? keepProcessAlive() : undefined };
+    const timer: PendingTimer = { callback, processRef: options?.ref ? keepProcessAlive() : undefined };
     this.isUsed = true;
     this.#timers.set(timer, this.nowMs() + Math.max(delayMsMin, delayMs));
     this.#setWake();
@@ -76,7 +77,7 @@ export class TestClock implements Clock {
 
   #remove(timer: PendingTimer): void {
     this.#timers.delete(timer);
-    timer.release?.();
+    timer.processRef?.cancel();
   }
 
   nextTurn(callback: () => void): void {
@@ -151,9 +152,9 @@ export class TestClock implements Clock {
       await settle();
       const work = clocks.flatMap((clock) => [...clock.#threadWork]);
       if (work.length === 0) return;
-      const release = keepProcessAlive();
+      const processRef = keepProcessAlive();
       await Promise.all(work);
-      release();
+      processRef.cancel();
     }
   }
 

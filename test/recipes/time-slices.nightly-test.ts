@@ -2,7 +2,7 @@
 // clock: each unit of work advances it by a millisecond, and nothing else does.
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { systemClock } from "../../lib/time/timers.ts";
+import { globalClock } from "../../lib/time/global-clock.ts";
 import { clusterSource, loadConfig, Registry } from "../../recipes/index.ts";
 import { type Client, connect, jsonCodec, op, type StandardSchema } from "../../sdk/index.ts";
 import { startTestServer } from "../../server/testing/index.ts";
@@ -32,9 +32,9 @@ for (const [name, open] of Object.entries(views)) {
     test(`a ${name} yields to the event loop during a ${input}`, async (t) => {
       await using server = await startTestServer();
       await using client = await connect(server.endpoint);
-      const startMs = systemClock.nowMs();
+      const startMs = globalClock.nowMs();
       let [units, unitsInTurn, mostUnitsInTurn] = [0, 0, 0];
-      t.mock.method(systemClock, "nowMs", () => startMs + units);
+      t.mock.method(globalClock, "nowMs", () => startMs + units);
       let turn = setImmediate(function onTurn() {
         unitsInTurn = 0;
         turn = setImmediate(onTurn);
@@ -87,8 +87,8 @@ test("a catalog that yields within a batch shows neither a part of it nor its re
   await using client = await connect(server.endpoint);
   await using catalog = await new Registry(client).openCatalog();
   // Each reading advances the clock, so a slice lasts for one chunk.
-  let nowMs = systemClock.nowMs();
-  t.mock.method(systemClock, "nowMs", () => (nowMs += 4));
+  let nowMs = globalClock.nowMs();
+  t.mock.method(globalClock, "nowMs", () => (nowMs += 4));
   const initial = catalog.revision;
   const seen = new Set<string>();
   let turn = setImmediate(function onTurn() {

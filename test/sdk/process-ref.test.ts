@@ -2,8 +2,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { createRandom } from "../../lib/seeded-random.ts";
-import { type Timer } from "../../lib/time/clock.ts";
-import { keepProcessAlive } from "../../lib/time/timers.ts";
+import type { Timer } from "../../lib/time/clock.ts";
+import { keepProcessAlive } from "../../lib/time/keep-process-alive.ts";
 import { searchSeed } from "../support/seed.ts";
 
 const referencedTimers = (): number => process.getActiveResourcesInfo().filter((type) => type === "Timeout").length;

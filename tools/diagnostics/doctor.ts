@@ -1,6 +1,7 @@
 // Cluster health checks. Each finding may include a command that fixes the problem.
 
-import { sleep, systemClock } from "../../lib/time/timers.ts";
+import { systemClock } from "../../lib/time/system-clock.ts";
+import { sleep } from "../../lib/time/timers.ts";
 import { readTls } from "../../sdk/for-recipes.ts";
 import type { Client } from "../../sdk/index.ts";
 import { type ClusterReport, type MemberReport, type ReportOptions, reportCluster } from "./cluster-report.ts";

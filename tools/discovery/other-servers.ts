@@ -6,7 +6,8 @@ import { get as getHttps } from "node:https";
 import { urlToHttpOptions } from "node:url";
 import type { StructuredLogger } from "../../lib/log/logger.ts";
 import type { Clock } from "../../lib/time/clock.ts";
-import { raceTimeout, sleepUnref } from "../../lib/time/sleep.ts";
+import { sleepUnref } from "../../lib/time/sleep.ts";
+import { waitAtMost } from "../../lib/time/time-limit.ts";
 import type { RegistryView } from "./registry-view.ts";
 
 export interface OtherServersOptions {
@@ -69,7 +70,7 @@ export class OtherServers {
     const { clock } = this.#options;
     while (!signal.aborted) {
       this.#resolving ??= this.#resolve().finally(() => (this.#resolving = undefined));
-      await raceTimeout(clock, timeoutMs, this.#resolving);
+      await waitAtMost(clock, this.#resolving, timeoutMs);
       if (signal.aborted) return;
       const targets = [...this.#addresses]
         .flatMap(([url, addresses]) => addresses.map((address) => ({ url, address })))
@@ -120,7 +121,7 @@ async function stateOf(url: URL, address: string, clock: Clock): Promise<string>
     });
   });
   try {
-    return (await raceTimeout(clock, timeoutMs, state)) ?? "timed out";
+    return (await waitAtMost(clock, state, timeoutMs))?.value ?? "timed out";
   } finally {
     request.destroy();
   }

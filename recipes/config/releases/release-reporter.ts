@@ -5,12 +5,13 @@
 import { createHash } from "node:crypto";
 import { createDeferred, raceAbort } from "../../../lib/async/abort.ts";
 import type { Timer } from "../../../lib/time/clock.ts";
+import { TimeLimit } from "../../../lib/time/time-limit.ts";
 import { type Client, ClosedError, type Compare, compare, type Op, op, QuorateError } from "../../../sdk/index.ts";
 import { type Warn, warnFor } from "../../../sdk/internal/warn.ts";
 import type { SourceOutcome } from "../../config/config-sources.ts";
 import { reasonOf, SessionLostError } from "../../errors.ts";
 import { BackgroundTask, keepTrying } from "../../internal/background.ts";
-import { anySignal, cleanupTimeoutMs, isRepairable, isRetryable, timeLimit } from "../../internal/waiting.ts";
+import { anySignal, cleanupTimeoutMs, isRepairable, isRetryable } from "../../internal/waiting.ts";
 import { throwIfNoLease } from "../../ownership/session-retry.ts";
 import { type HealthCheck, HealthProbe } from "../../registry/registration/health-probe.ts";
 import type { Session } from "../../session/session.ts";
@@ -247,10 +248,8 @@ export class Reporter {
       if (this.#join !== undefined) ops.push(op.delete(this.#keyIn(this.#keys.placeholders(this.#join.version))));
     } else if (this.#join !== undefined) ops.push(this.#leaveOp(this.#join.version));
     if (ops.length === 0) return;
-    const limit = timeLimit(this.#client.clock, cleanupTimeoutMs);
-    const closing = this.#commitClose(ops);
-    await raceAbort(closing, limit.signal).catch(() => undefined);
-    limit.dispose();
+    using limit = new TimeLimit(this.#client.clock, cleanupTimeoutMs, { ref: true });
+    await raceAbort(this.#commitClose(ops), limit).catch(() => undefined);
   }
 
   /** Undoes a join that was interrupted. Only the cluster knows whether it took effect. */

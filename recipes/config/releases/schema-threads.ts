@@ -4,8 +4,8 @@ import { dirname, extname, join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { runInNewContext } from "node:vm";
 import { Worker } from "node:worker_threads";
-import { type Timer } from "../../../lib/time/clock.ts";
-import { systemClock } from "../../../lib/time/timers.ts";
+import type { Timer } from "../../../lib/time/clock.ts";
+import { globalClock } from "../../../lib/time/global-clock.ts";
 import { reasonOf } from "../../errors.ts";
 import { Condition } from "../../internal/condition.ts";
 import type { SchemaJob, SchemaVerdict } from "./schema-check.ts";
@@ -82,7 +82,7 @@ function keepWorker(worker: Worker): void {
     idle = undefined;
     void worker.terminate();
   };
-  idle = { worker, timer: systemClock.setTimer(idleTimeoutMs, onIdle) };
+  idle = { worker, timer: globalClock.setTimer(idleTimeoutMs, onIdle) };
 }
 
 /** Resolves with `undefined` if the thread does not start. */
@@ -118,7 +118,7 @@ function runOnThread(
     const onMessage = (verdict: SchemaVerdict | null): void => {
       // `null` announces the start of the job, so that the startup of the thread does not count against the limit.
       if (verdict === null) {
-        timer = systemClock.setTimer(timeoutMs, onTimeout, { ref: true });
+        timer = globalClock.setTimer(timeoutMs, onTimeout, { ref: true });
         return;
       }
       verdicts.push(verdict);

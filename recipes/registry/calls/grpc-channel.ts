@@ -1,7 +1,8 @@
 // A grpc-js channel that balances, times out and retries calls itself. A name resolver cannot: it never sees a call,
 // and the retry policy of grpc-js has no timeout per attempt and cannot tell whether a call was sent.
 
-import { maxTimerMs, systemClock } from "../../../lib/time/timers.ts";
+import { globalClock } from "../../../lib/time/global-clock.ts";
+import { maxTimerMs } from "../../../lib/time/timers.ts";
 import { grpcStatus } from "../../../sdk/for-recipes.ts";
 import { checkOptions } from "../../../sdk/internal/options.ts";
 import type { ServiceEndpoint } from "../catalog/endpoint.ts";
@@ -196,8 +197,8 @@ class BalancedChannel implements GrpcChannel {
       process.nextTick(callback, error);
     };
     const check = (): void => (this.#state === state ? undefined : finish());
-    const timer = systemClock.setTimer(
-      Math.max(0, Math.min(Number(deadline) - systemClock.wallMs(), maxTimerMs)),
+    const timer = globalClock.setTimer(
+      Math.max(0, Math.min(Number(deadline) - globalClock.wallMs(), maxTimerMs)),
       () => finish(new Error("Deadline passed without connectivity state change")),
       { ref: true },
     );

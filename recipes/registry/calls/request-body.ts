@@ -2,8 +2,8 @@
 // Content-Length, because some servers, such as WSGI's, read no body without one.
 
 import { raceAbort } from "../../../lib/async/abort.ts";
-import { type Timer } from "../../../lib/time/clock.ts";
-import { systemClock } from "../../../lib/time/timers.ts";
+import type { Timer } from "../../../lib/time/clock.ts";
+import { globalClock } from "../../../lib/time/global-clock.ts";
 import type { ParsedRequest } from "./request.ts";
 import { formSizeOf, takeStaticBody } from "./request-size.ts";
 
@@ -85,7 +85,7 @@ async function readAhead(
   let timer: Timer | undefined;
   const late = isStatic
     ? []
-    : [new Promise<void>((resolve) => (timer = systemClock.setTimer(maxReadAheadMs, resolve, { ref: true })))];
+    : [new Promise<void>((resolve) => (timer = globalClock.setTimer(maxReadAheadMs, resolve, { ref: true })))];
   try {
     for (let size = 0; ;) {
       const next = reader.read();

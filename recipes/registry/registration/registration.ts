@@ -3,8 +3,8 @@
 import { raceAbort } from "../../../lib/async/abort.ts";
 import { safeEmit } from "../../../lib/async/safe-emit.ts";
 import { randomUuid } from "../../../lib/random.ts";
-import { type Timer } from "../../../lib/time/clock.ts";
-import { timeoutSignal } from "../../../lib/time/timers.ts";
+import type { Timer } from "../../../lib/time/clock.ts";
+import { TimeLimit } from "../../../lib/time/time-limit.ts";
 import { toMs } from "../../../sdk/for-recipes.ts";
 import {
   AbortError,
@@ -20,14 +20,7 @@ import { type Warn, warnFor } from "../../../sdk/internal/warn.ts";
 import { registrationChannel } from "../../diagnostics.ts";
 import { reasonOf, toQuorateError, waitTimeoutError, withOutcome } from "../../errors.ts";
 import { type Authorship, LeasedKeyReconciler } from "../../internal/leased-key/leased-key-reconciler.ts";
-import {
-  anySignal,
-  cleanupTimeoutMs,
-  connectionError,
-  defaultTimeoutMs,
-  timeLimit,
-  waitForOthers,
-} from "../../internal/waiting.ts";
+import { cleanupTimeoutMs, connectionError, defaultTimeoutMs, waitForOthers } from "../../internal/waiting.ts";
 import type { Session } from "../../session/session.ts";
 import type { Sessions } from "../../session/session-source.ts";
 import { advertisedAddress } from "../records/address.ts";
@@ -402,8 +395,7 @@ export class Registration
   /** Waits for `work`, which deletes the key. If that fails, the key expires with its session at the latest. */
   async #remove(options: CallOptions, work: (signal: AbortSignal) => Promise<void>): Promise<void> {
     const { signal: given, timeout = cleanupTimeoutMs } = options;
-    const limit = timeLimit(this.#client.clock, toMs(timeout, "timeout"));
-    using deadline = anySignal(limit.signal, given);
+    using deadline = new TimeLimit(this.#client.clock, toMs(timeout, "timeout"), { signal: given, ref: true });
     try {
       await work(deadline.signal);
     } catch (error) {
@@ -414,8 +406,6 @@ export class Registration
       if (given?.aborted) throw new AbortError(message, { cause: given.reason, outcome: "unknown" });
       if (isLate) throw new TimeoutError(message, { cause, outcome: "unknown" });
       throw new IndeterminateError(message, { cause });
-    } finally {
-      limit.dispose();
     }
   }
 
@@ -499,7 +489,8 @@ export class Registration
       isDrained: this.#drainedBy === "operator",
       failure: this.#failure,
     };
-    await this.#statusKey.show(status, timeoutSignal(this.#client.clock, statusWaitMs));
+    using limit = new TimeLimit(this.#client.clock, statusWaitMs);
+    await this.#statusKey.show(status, limit.signal);
   }
 
   #onWritten(session: Session): void {

@@ -9,8 +9,9 @@ import { readdir, stat, utimes } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import { readFileIfExists, replaceFile } from "../../../lib/files/atomic-file.ts";
 import { splitHostPort } from "../../../lib/net/host-port.ts";
-import { type Timer } from "../../../lib/time/clock.ts";
-import { repeat, sleep, systemClock } from "../../../lib/time/timers.ts";
+import type { Timer } from "../../../lib/time/clock.ts";
+import { globalClock } from "../../../lib/time/global-clock.ts";
+import { repeat, sleep } from "../../../lib/time/timers.ts";
 import type { Codec } from "../../../sdk/index.ts";
 import type { Warn } from "../../../sdk/internal/warn.ts";
 import { reasonOf } from "../../errors.ts";
@@ -60,7 +61,7 @@ export class EndpointCache<M> {
     this.#codec = codec;
     this.#warn = warn;
     this.#staleForMs = staleForMs;
-    this.#touchTimer = repeat(systemClock, touchIntervalMs, () => void this.#touch());
+    this.#touchTimer = repeat(globalClock, touchIntervalMs, () => void this.#touch());
   }
 
   /** Schedules a write of the list, after any write in progress. The list is only read then, so a change costs nothing. */
@@ -137,7 +138,7 @@ export class EndpointCache<M> {
       } catch (error) {
         this.#onFailure(error);
       }
-      await sleep(systemClock, writePauseMs, this.#ending.signal, { ref: false });
+      await sleep(globalClock, writePauseMs, this.#ending.signal, { ref: false });
     }
     this.#writing = undefined;
   }
@@ -147,7 +148,7 @@ export class EndpointCache<M> {
   }
 
   async #setAge(ageMs: number): Promise<void> {
-    const time = new Date(systemClock.wallMs() - ageMs);
+    const time = new Date(globalClock.wallMs() - ageMs);
     // Ignore a missing file; the next change recreates it.
     await utimes(this.path, time, time).catch(() => undefined);
   }

@@ -5,7 +5,7 @@
 import type { StructuredLogger } from "../../../lib/log/logger.ts";
 import type { Gauge, Metrics } from "../../../lib/metrics.ts";
 import type { Clock, Timer } from "../../../lib/time/clock.ts";
-import { raceTimeout } from "../../../lib/time/sleep.ts";
+import { waitAtMost } from "../../../lib/time/time-limit.ts";
 import type { RawNode } from "../raft/raw-node.ts";
 import type { Status } from "../raft/status.ts";
 import type { Alarm } from "../state/command.ts";
@@ -301,7 +301,7 @@ export class MemberHealth {
         if (!(error instanceof ReplicaError)) throw error;
       }
     };
-    await raceTimeout(clock, electionTimeoutMs, Promise.all(ids.map(probe)));
+    await waitAtMost(clock, Promise.all(ids.map(probe)), electionTimeoutMs);
     return [...peers];
   }
 

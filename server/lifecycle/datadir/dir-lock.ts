@@ -8,8 +8,8 @@ import { hostname } from "node:os";
 import { join } from "node:path";
 import { type StructuredLogger, silentLogger } from "../../../lib/log/logger.ts";
 import type { Clock, Timer } from "../../../lib/time/clock.ts";
+import { keepProcessAlive } from "../../../lib/time/keep-process-alive.ts";
 import { sleepUnref } from "../../../lib/time/sleep.ts";
-import { keepProcessAlive } from "../../../lib/time/system-clock.ts";
 import { LmdbLock } from "../../core/storage/lmdb-lock.ts";
 import { dataFiles } from "../../lib/data-files.ts";
 
@@ -78,7 +78,7 @@ export async function lockDir(dir: string, options: DirLockOptions): Promise<Dir
   if (held.has(name)) throw new DataDirLockedError(`${dir} is already in use by this process`);
   held.add(name);
   // While waiting for a dead holder to time out, only timers are pending, and they do not keep the process alive.
-  const endWait = keepProcessAlive();
+  const processRef = keepProcessAlive();
   try {
     const releaseGuard = await takeGuard(join(dir, dataFiles.lockGuard.name), clock);
     const lock = await platform.take(join(dir, dataFiles.lock.name), logger).finally(releaseGuard);
@@ -104,7 +104,7 @@ export async function lockDir(dir: string, options: DirLockOptions): Promise<Dir
     held.delete(name);
     throw error;
   } finally {
-    endWait();
+    processRef.cancel();
   }
 }
 

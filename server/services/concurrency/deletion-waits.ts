@@ -3,7 +3,7 @@
 
 import type { ByteString } from "../../../lib/bytes/byte-string.ts";
 import type { Clock } from "../../../lib/time/clock.ts";
-import { raceTimeout } from "../../../lib/time/sleep.ts";
+import { waitAtMost } from "../../../lib/time/time-limit.ts";
 import type { WatchHub } from "../../core/watch/watch-hub.ts";
 import type { CallContext } from "../../transport/call-context.ts";
 import { Pacer, stepAllowance } from "../../transport/pacer.ts";
@@ -86,7 +86,7 @@ export class DeletionWaits {
       connection.account?.shareOfCaller(user, "watchers"),
     );
     const untrack = waitingCalls.onStop(end);
-    await raceTimeout(clock, maxWaitMs, ended.promise, signal);
+    await waitAtMost(clock, ended.promise, maxWaitMs, signal);
     untrack();
     hub.closeStream(stream);
   }

@@ -7,13 +7,14 @@ import type { StructuredLogger } from "../../../lib/log/logger.ts";
 import { MemoryBudget } from "../../../lib/memory-budget.ts";
 import { backoffMs } from "../../../lib/time/backoff.ts";
 import type { Clock } from "../../../lib/time/clock.ts";
-import { raceTimeout, sleepUnref } from "../../../lib/time/sleep.ts";
+import { sleepUnref } from "../../../lib/time/sleep.ts";
+import { waitAtMost } from "../../../lib/time/time-limit.ts";
 import { TxnRequest } from "../../../proto/gen/etcdserverpb/rpc.ts";
 import { ReplicaError } from "../../core/replica/errors.ts";
 import type { Replica } from "../../core/replica/replica.ts";
 import type { Principal } from "../../core/state/auth/auth-command.ts";
 import { decodeTxn } from "../../core/state/request-codec.ts";
-import { AbortError } from "../../lib/abort.ts";
+import { CancelledError } from "../../lib/abort.ts";
 import type { CallContext, ConnectionInfo } from "../../transport/call-context.ts";
 import { noReceiveMemory } from "../../transport/grpc/request-errors.ts";
 import { guaranteedConnectionBytes } from "../../transport/limits.ts";
@@ -27,7 +28,7 @@ const nameCopies = 8;
 const minCountedBytes = 1024;
 const tooManyWaitersText = "quorate: too many Lock and Campaign calls of this user are waiting on this member";
 /** Shared, because a disconnect cancels all calls of a connection at once. */
-const cancelled = new AbortError();
+const cancelled = new CancelledError();
 
 export class WaitingCalls {
   readonly cleanup: WaiterCleanup;
@@ -163,7 +164,7 @@ export class WaiterCleanup {
    * @param isLast Resolves when no more cleanups will be added.
    */
   async settle(timeoutMs: number, isLast: Promise<void>): Promise<void> {
-    await raceTimeout(this.#options.clock, timeoutMs, this.#settled(isLast));
+    await waitAtMost(this.#options.clock, this.#settled(isLast), timeoutMs);
     this.#stop.abort();
   }
 

@@ -6,7 +6,7 @@ import {
   HealthCheckResponse_ServingStatus,
   HealthDefinition,
 } from "../../../proto/gen/health/v1/health.ts";
-import { AbortError } from "../../lib/abort.ts";
+import { CancelledError } from "../../lib/abort.ts";
 import { type BoundService, bindService } from "./bound-service.ts";
 import type { Interceptor } from "./interceptor.ts";
 
@@ -53,7 +53,7 @@ export function createHealthService(serving: ServingState, interceptor: Intercep
         if (service === "") yield response();
         await Promise.race([service === "" ? serving.changed : aborted.promise, aborted.promise]);
       }
-      throw new AbortError();
+      throw new CancelledError();
     }),
   });
 }

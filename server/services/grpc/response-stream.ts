@@ -3,7 +3,7 @@
 // avoids a promise per message, and async iteration otherwise.
 
 import { queueMicrotask } from "../../../lib/async/microtask.ts";
-import { AbortError } from "../../lib/abort.ts";
+import { CancelledError } from "../../lib/abort.ts";
 import { withoutStack } from "../../lib/without-stack.ts";
 import { type MessageSink, type PushSource, pushTo } from "../../transport/grpc/push-source.ts";
 
@@ -29,7 +29,7 @@ function pumpWoken(): void {
 
 export class ResponseStream<Message> implements PushSource<Message> {
   readonly #options: ResponseStreamOptions<Message>;
-  readonly #onAbort = (): void => this.end(withoutStack(() => new AbortError("the stream was cancelled")));
+  readonly #onAbort = (): void => this.end(withoutStack(() => new CancelledError("the stream was cancelled")));
   #sink: MessageSink<Message> | undefined;
   /** Set while the async iterator is waiting for a message. */
   #waiting: PromiseWithResolvers<void> | undefined;

@@ -3,7 +3,7 @@
 // which of the stream's watchers are behind the member.
 
 import type { Clock } from "../../../lib/time/clock.ts";
-import { raceTimeout } from "../../../lib/time/sleep.ts";
+import { waitAtMost } from "../../../lib/time/time-limit.ts";
 import { ReplicaError } from "../../core/replica/errors.ts";
 import type { WatchCreate, WatchHub } from "../../core/watch/watch-hub.ts";
 import type { WatchStream } from "../../core/watch/watch-stream.ts";
@@ -62,7 +62,7 @@ export class WatchProbes {
     const arrivalMs = this.#clock.nowMs();
     if (arrivalMs - this.#barrierStartMs >= minBarrierIntervalMs) {
       this.#barrierStartMs = arrivalMs;
-      this.#waiting = raceTimeout(this.#clock, maxWaitMs, this.#passBarrier(arrivalMs));
+      this.#waiting = waitAtMost(this.#clock, this.#passBarrier(arrivalMs), maxWaitMs);
     }
     await this.#waiting;
     const lagMs = Math.min(unknownLagMs, Math.max(0, Math.ceil(arrivalMs - this.#currentMs)));

@@ -7,7 +7,7 @@ import Joi from "joi";
 import * as v from "valibot";
 import { z } from "zod";
 import { z as z3 } from "zod/v3";
-import { systemClock } from "../../../lib/time/timers.ts";
+import { globalClock } from "../../../lib/time/global-clock.ts";
 import { type ConfigSourceState, type StaticConfigSource, treeOf } from "../../../recipes/config/config-sources.ts";
 import { isTree, PathPatterns, pathText, withValueAt } from "../../../recipes/config/config-tree.ts";
 import { ConfigValidator } from "../../../recipes/config/config-validator.ts";
@@ -46,7 +46,7 @@ const document = async (text: string) => saved(await parseDocument(text));
 async function validate(schema: StandardSchema, ...pending: State[]) {
   const states = await Promise.all(pending);
   const slots = states.map((state) => ({ source: { kind: "static", name: "test", read: () => state } as const }));
-  return new PassPacer(systemClock).run(new ConfigValidator(schema, new PathPatterns([])).validate(slots, states));
+  return new PassPacer(globalClock).run(new ConfigValidator(schema, new PathPatterns([])).validate(slots, states));
 }
 
 async function load(schema: StandardSchema, ...states: State[]) {

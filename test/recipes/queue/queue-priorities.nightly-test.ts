@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { systemRandom } from "../../../lib/random.ts";
-import { systemClock } from "../../../lib/time/timers.ts";
+import { globalClock } from "../../../lib/time/global-clock.ts";
 import { Queue } from "../../../recipes/index.ts";
 import { generateId, QueueLayout } from "../../../recipes/queue/layout.ts";
 import { type Client, op } from "../../../sdk/index.ts";
@@ -12,7 +12,7 @@ import { eachTarget } from "../support.ts";
 
 /** Stores items that are long due, in the given order. The value of each is `priority/index`. */
 async function storeDue(client: Client, name: string, priorities: readonly number[]) {
-  const layout = new QueueLayout(name, "prefix", systemClock);
+  const layout = new QueueLayout(name, "prefix", globalClock);
   const values = priorities.map((priority, index) => `${priority}/${index}`);
   const puts = priorities.map((priority, index) => {
     const record = { id: generateId(systemRandom), hasCustomId: false, priority, failures: 0, isSuspect: false };
@@ -43,7 +43,7 @@ eachTarget((world) => {
     const seen: string[] = [];
     while (seen.length < 20) seen.push(await takeValue(seen.length % 3 === 0 ? second : first));
     // Other consumers have taken most of what was scanned.
-    const { delayedStart } = new QueueLayout(name, "prefix", systemClock);
+    const { delayedStart } = new QueueLayout(name, "prefix", globalClock);
     await client.kv.delete({ from: delayedStart(1020), to: delayedStart(1740) });
     const left = values.filter((value, index) => index < 20 || index >= 740 || seen.includes(value));
     await using _consumer = first.consume(({ value }) => seen.push(value), { concurrency: 16 });
@@ -87,7 +87,7 @@ eachTarget((world) => {
     for (let index = 0; index < 5; index++) assert.equal(await takeValue(queue), `100/${index}`);
     // As from a producer whose clock is behind.
     const record = { id: generateId(systemRandom), hasCustomId: false, priority: 1, failures: 0, isSuspect: false };
-    await client.kv.put(new QueueLayout(name, "prefix", systemClock).delayedKey(1900, record), "urgent");
+    await client.kv.put(new QueueLayout(name, "prefix", globalClock).delayedKey(1900, record), "urgent");
     let taken = 0;
     while ((await takeValue(queue)) !== "urgent") assert(++taken < 200, "the urgent item waits for its turn");
   });

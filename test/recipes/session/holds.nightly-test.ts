@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { fastify } from "fastify";
-import { systemClock } from "../../../lib/time/timers.ts";
+import { globalClock } from "../../../lib/time/global-clock.ts";
 import { fastifyQuorate } from "../../../recipes/fastify/index.ts";
 import {
   acquireLocks,
@@ -143,7 +143,7 @@ eachTarget((world) => {
     const quorate = await service({ logger: { debug: ignore, info: ignore, warn, error: ignore } });
     const locks = await Promise.all([..."abcdefgh"].map((id) => new Mutex(quorate.client, prefix + id).acquire()));
     await quorate.finishWork();
-    const setTimer = t.mock.method(systemClock, "setTimer");
+    const setTimer = t.mock.method(globalClock, "setTimer");
     const closing = quorate.close();
     await locks[0]!.release();
     setTimer.mock.calls.find((call) => call.arguments[0] === 5000)!.arguments[1]();

@@ -5,8 +5,8 @@ import { constants } from "node:http2";
 import { describe, test } from "node:test";
 import { gzipSync } from "node:zlib";
 import type { ClientMiddleware } from "nice-grpc";
-import { type Clock } from "../../../lib/time/clock.ts";
-import { systemClock } from "../../../lib/time/timers.ts";
+import type { Clock } from "../../../lib/time/clock.ts";
+import { globalClock } from "../../../lib/time/global-clock.ts";
 import { AuthenticateResponse, PutResponse } from "../../../proto/gen/etcdserverpb/rpc.ts";
 import { grpcStatus } from "../../../sdk/connection/grpc-status.ts";
 import { type Client, type ClientOptions, connect, type QuorateError } from "../../../sdk/index.ts";
@@ -230,13 +230,13 @@ function createClock(): { clock: Clock; expire(): void } {
   let onTimeout: (() => void) | undefined;
   const setTimer: Clock["setTimer"] = (delayMs, callback, options) => {
     if (delayMs > timeoutMs / 2 && delayMs <= timeoutMs) onTimeout = callback;
-    return systemClock.setTimer(delayMs, callback, options);
+    return globalClock.setTimer(delayMs, callback, options);
   };
   const expire = (): void => {
     skippedMs += timeoutMs;
     onTimeout!();
   };
-  return { clock: { ...systemClock, nowMs: () => systemClock.nowMs() + skippedMs, setTimer }, expire };
+  return { clock: { ...globalClock, nowMs: () => globalClock.nowMs() + skippedMs, setTimer }, expire };
 }
 
 async function observe(fault: Fault, method: "Put" | "Range", isMember: boolean, middleware: ClientMiddleware[]) {

@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { type AddressInfo, connect as connectTcp, createServer, type Socket } from "node:net";
 import { type TestContext, test } from "node:test";
 import { systemRandom } from "../../../lib/random.ts";
-import { systemClock } from "../../../lib/time/timers.ts";
+import { globalClock } from "../../../lib/time/global-clock.ts";
 import { parseAddress } from "../../../sdk/connection/address.ts";
 import { Connection } from "../../../sdk/connection/connection.ts";
 import { stall } from "../../recipes/support.ts";
@@ -37,7 +37,7 @@ async function relayed(t: TestContext) {
   const connection = await Connection.open(
     parseAddress(`http://127.0.0.1:${(relay.address() as AddressInfo).port}`),
     {
-      clock: systemClock,
+      clock: globalClock,
       random: systemRandom,
       tls: undefined,
       connectTimeoutMs: timeoutMs,

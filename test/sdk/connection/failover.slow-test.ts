@@ -7,7 +7,7 @@ import { type AddressInfo, connect as connectTcp, createServer as createTcpServe
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
-import { timeoutSignal } from "../../../lib/time/timers.ts";
+import { TimeLimit } from "../../../lib/time/time-limit.ts";
 import { PutResponse, RangeResponse, WatchRequest, WatchResponse } from "../../../proto/gen/etcdserverpb/rpc.ts";
 import {
   AbortError,
@@ -376,7 +376,7 @@ simulate("a write that is aborted while it waits for a health check is notApplie
   proxy.blackhole();
   await sleep(1500);
   const [aborted, late] = await Promise.all([
-    rejection(client.kv.put("a", "1", { signal: timeoutSignal(client.clock, 50) })),
+    rejection(client.kv.put("a", "1", { signal: new TimeLimit(client.clock, 50).signal })),
     rejection(client.kv.put("a", "1", { timeout: "50ms" })),
   ]);
   assert(aborted instanceof AbortError && aborted.outcome === "notApplied", String(aborted));

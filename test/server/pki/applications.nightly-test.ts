@@ -8,7 +8,7 @@ import { syncBuiltinESMExports } from "node:module";
 import { join } from "node:path";
 import { mock, test } from "node:test";
 import { fileURLToPath } from "node:url";
-import { systemClock } from "../../../lib/time/timers.ts";
+import { globalClock } from "../../../lib/time/global-clock.ts";
 import { CertificatesDefinition } from "../../../proto/gen/quoratepb/certificate.ts";
 import { Counter, Mutex, Registry, startShards } from "../../../recipes/index.ts";
 import { method } from "../../../sdk/call/methods.ts";
@@ -63,11 +63,11 @@ function controlled(cluster: ManagedCluster) {
   let due: (() => void) | undefined;
   const warnings: string[] = [];
   const clock: Clock = {
-    ...systemClock,
+    ...globalClock,
     wallMs: () => cluster.clock.wallMs(),
     setTimer(delayMs, callback, options) {
       // No other timer of a client is between half an hour and an hour.
-      if (delayMs < 1_800_000 || delayMs > 3_600_000) return systemClock.setTimer(delayMs, callback, options);
+      if (delayMs < 1_800_000 || delayMs > 3_600_000) return globalClock.setTimer(delayMs, callback, options);
       due = callback;
       return { cancel: () => undefined };
     },

@@ -2,12 +2,12 @@
 // Arguments: the context file, the rendered file, a rendered file on a full disk, and the offset of the clock.
 import assert from "node:assert/strict";
 import { statSync, utimesSync } from "node:fs";
-import { systemClock } from "../../../lib/time/timers.ts";
+import { globalClock } from "../../../lib/time/global-clock.ts";
 import { clientOptionsFromEnv, connect } from "../../../sdk/index.ts";
 import { updateFile } from "../../../tools/cli/config/rendered-file.ts";
 
 const [context, rendered, full, offsetMs] = process.argv.slice(2) as [string, string, string, string];
-const clock = { ...systemClock, wallMs: () => Date.now() + Number(offsetMs) };
+const clock = { ...globalClock, wallMs: () => Date.now() + Number(offsetMs) };
 const client = await connect({ ...clientOptionsFromEnv({}, { QUORATECTL_CONTEXT: context }), clock });
 await client.close({ timeout: "1m" });
 

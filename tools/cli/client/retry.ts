@@ -1,7 +1,8 @@
 // Retries the calls of a long-running command with backoff while a cluster is unavailable, and logs each outage once.
 
 import { type Backoff, backoffMs } from "../../../lib/time/backoff.ts";
-import { sleep, systemClock } from "../../../lib/time/timers.ts";
+import { systemClock } from "../../../lib/time/system-clock.ts";
+import { sleep } from "../../../lib/time/timers.ts";
 import { QuorateError } from "../../../sdk/index.ts";
 
 export interface RetryOptions {

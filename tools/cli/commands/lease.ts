@@ -1,7 +1,8 @@
 // `lease grant|revoke|timetolive|list|keep-alive`.
 
 import { leaseId } from "../../../lib/text/go-text.ts";
-import { sleep, systemClock } from "../../../lib/time/timers.ts";
+import { systemClock } from "../../../lib/time/system-clock.ts";
+import { sleep } from "../../../lib/time/timers.ts";
 import { checkLeaseNamespace } from "../../../recipes/for-tools.ts";
 import { rpcMethods } from "../../../sdk/for-recipes.ts";
 import type { Command } from "../client/command.ts";

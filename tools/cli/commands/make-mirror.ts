@@ -1,6 +1,7 @@
 // `make-mirror`: replicates a key prefix to another cluster until interrupted.
 
-import { repeat, systemClock } from "../../../lib/time/timers.ts";
+import { systemClock } from "../../../lib/time/system-clock.ts";
+import { repeat } from "../../../lib/time/timers.ts";
 import { QuorateError } from "../../../sdk/index.ts";
 import { checkNamespace } from "../../../sdk/internal/namespace.ts";
 import type { Command } from "../client/command.ts";

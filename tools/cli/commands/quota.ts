@@ -1,7 +1,8 @@
 // `quota set|list|remove|export|import` and `rate-limit set|list|remove`.
 
 import { parseLimitedJson } from "../../../lib/text/json-fields.ts";
-import { sleep, systemClock } from "../../../lib/time/timers.ts";
+import { systemClock } from "../../../lib/time/system-clock.ts";
+import { sleep } from "../../../lib/time/timers.ts";
 import type { QuotaListResponse } from "../../../proto/gen/quoratepb/quota.ts";
 import { maxPrefixBytes, maxQuotas } from "../../../server/core/state/quota/quota-table.ts";
 import { size } from "../../diagnostics/finding.ts";

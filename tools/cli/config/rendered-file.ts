@@ -3,8 +3,8 @@ import { constants, existsSync } from "node:fs";
 import { access, chmod, realpath, rm, stat } from "node:fs/promises";
 import { basename, dirname, join } from "node:path";
 import { readFileIfExists, replaceFile } from "../../../lib/files/atomic-file.ts";
-import { systemClock } from "../../../lib/time/timers.ts";
-import { timeLimit } from "../../../recipes/for-tools.ts";
+import { systemClock } from "../../../lib/time/system-clock.ts";
+import { TimeLimit } from "../../../lib/time/time-limit.ts";
 import { CommandError, exitStatus } from "../client/command-error.ts";
 import type { Environment } from "../client/flag-values.ts";
 import { startShellCommand } from "../process/program.ts";
@@ -83,7 +83,7 @@ const isWritable = (path: string): Promise<boolean> =>
  */
 async function reload(options: RenderedFileOptions): Promise<string | undefined> {
   const { reloadCommand, reloadTimeoutMs, environment, warn } = options;
-  const timeout = timeLimit(systemClock, reloadTimeoutMs);
+  using timeout = new TimeLimit(systemClock, reloadTimeoutMs, { ref: true });
   try {
     const { child, ended } = await startShellCommand(reloadCommand, timeout.signal, {
       environment,
@@ -99,7 +99,5 @@ async function reload(options: RenderedFileOptions): Promise<string | undefined>
     return signalCode === null ? `exited with status ${exitCode}` : `was killed by ${signalCode}`;
   } catch (error) {
     return `could not be run: ${(error as Error).message}`;
-  } finally {
-    timeout.dispose();
   }
 }

@@ -1,7 +1,7 @@
 // Runs the program of `config exec`, and restarts it when its variables change.
 import { isDeepStrictEqual } from "node:util";
-import { raceTimeout } from "../../../lib/time/sleep.ts";
-import { systemClock } from "../../../lib/time/timers.ts";
+import { systemClock } from "../../../lib/time/system-clock.ts";
+import { waitAtMost } from "../../../lib/time/time-limit.ts";
 import type { Environment } from "../client/flag-values.ts";
 import { Program, terminationSignals } from "../process/program.ts";
 
@@ -84,7 +84,7 @@ export class Supervisor {
     await previous.ended;
     if (this.#stopSignal !== undefined) throw new Error("the program is shutting down");
     const program = await this.#start(environment);
-    const status = await raceTimeout(systemClock, startPeriodMs, program.exited);
+    const status = (await waitAtMost(systemClock, program.exited, startPeriodMs))?.value;
     if (status !== undefined && this.#stopSignal === undefined) {
       // Wait for the program's remaining processes, which may hold a port that the next run needs.
       await program.ended;

@@ -1,7 +1,8 @@
 // Runs systemd's tools, and waits for the unit to become ready.
 import { execFile } from "node:child_process";
 import { promisify } from "node:util";
-import { sleep, systemClock } from "../../../lib/time/timers.ts";
+import { systemClock } from "../../../lib/time/system-clock.ts";
+import { sleep } from "../../../lib/time/timers.ts";
 import { CommandError } from "../client/command-error.ts";
 import { unitName } from "./unit.ts";
 

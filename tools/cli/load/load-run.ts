@@ -1,7 +1,8 @@
 // Load generator for `check`: writes keys at a fixed or unlimited rate and records the latencies.
 
 import { randomBytes } from "node:crypto";
-import { sleep, systemClock } from "../../../lib/time/timers.ts";
+import { systemClock } from "../../../lib/time/system-clock.ts";
+import { sleep } from "../../../lib/time/timers.ts";
 import { bytesCodec, type Client } from "../../../sdk/index.ts";
 
 export interface LoadOptions {

@@ -1,7 +1,8 @@
 // Finds and signals all processes of a program: the one that was started, and those that it started.
 import { existsSync, readdirSync, readFileSync } from "node:fs";
 import { constants } from "node:os";
-import { sleep, systemClock } from "../../../lib/time/timers.ts";
+import { systemClock } from "../../../lib/time/system-clock.ts";
+import { sleep } from "../../../lib/time/timers.ts";
 
 /** The processes of one program: a {@link ProcessTree}, or a job object on Windows. */
 export interface ProgramTree {

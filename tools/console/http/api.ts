@@ -14,7 +14,7 @@ import type { StructuredLogger } from "../../../lib/log/logger.ts";
 import { unmapped } from "../../../lib/net/system-dual-stack.ts";
 import { parseLimitedJson } from "../../../lib/text/json-fields.ts";
 import type { Clock } from "../../../lib/time/clock.ts";
-import { raceTimeout } from "../../../lib/time/sleep.ts";
+import { waitAtMost } from "../../../lib/time/time-limit.ts";
 import { repeat } from "../../../lib/time/timers.ts";
 import { routes } from "../api/index.ts";
 import type { Authenticator, Principal } from "../auth.ts";
@@ -109,7 +109,7 @@ export class ConsoleApi {
   async close(timeoutMs: number): Promise<void> {
     this.#isClosed = true;
     for (const controller of this.#inFlight.values()) controller.abort();
-    await raceTimeout(this.#options.clock, timeoutMs, Promise.allSettled(this.#inFlight.keys()));
+    await waitAtMost(this.#options.clock, Promise.allSettled(this.#inFlight.keys()), timeoutMs);
   }
 
   #track(c: Context<Env>, work: Promise<void>): Promise<void> {

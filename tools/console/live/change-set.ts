@@ -1,6 +1,6 @@
 // Accumulates the names of changed services until a consumer takes them.
 import type { Clock } from "../../../lib/time/clock.ts";
-import { raceTimeout } from "../../../lib/time/sleep.ts";
+import { waitAtMost } from "../../../lib/time/time-limit.ts";
 
 export class ChangeSet {
   #names = new Set<string>();
@@ -17,7 +17,7 @@ export class ChangeSet {
    */
   async next(clock: Clock, timeoutMs: number, signal: AbortSignal): Promise<ReadonlySet<string>> {
     if (this.#names.size === 0 && !signal.aborted) {
-      await raceTimeout(clock, timeoutMs, new Promise<void>((resolve) => (this.#wake = resolve)), signal);
+      await waitAtMost(clock, new Promise<void>((resolve) => (this.#wake = resolve)), timeoutMs, signal);
     }
     const names = this.#names;
     this.#names = new Set();

@@ -5,7 +5,7 @@ import { createSocket } from "node:dgram";
 import { connect, isIPv6 } from "node:net";
 import { decode, encode, RECURSION_DESIRED } from "dns-packet";
 import type { Clock } from "../../../lib/time/clock.ts";
-import { raceTimeout } from "../../../lib/time/sleep.ts";
+import { waitAtMost } from "../../../lib/time/time-limit.ts";
 import { isTruncated } from "./packet-writer.ts";
 import { MessageReader, prefixed } from "./tcp-messages.ts";
 
@@ -79,7 +79,7 @@ export class Upstream {
       if (isAnswerTo(answer, query)) resolve(answer);
     };
     const stop = isTcp ? queryOverTcp(server, query, take, onFailed) : queryOverUdp(server, query, take, onFailed);
-    return raceTimeout(this.#clock, responseTimeoutMs, promise, this.#ending.signal).finally(stop);
+    return (await waitAtMost(this.#clock, promise, responseTimeoutMs, this.#ending.signal).finally(stop))?.value;
   }
 }
 

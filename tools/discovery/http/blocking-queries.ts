@@ -3,7 +3,7 @@
 
 import type { Gauge, Metrics } from "../../../lib/metrics.ts";
 import type { Clock } from "../../../lib/time/clock.ts";
-import { raceTimeout } from "../../../lib/time/sleep.ts";
+import { waitAtMost } from "../../../lib/time/time-limit.ts";
 import type { RegistryView } from "../registry-view.ts";
 import { HttpError, unavailable } from "./response.ts";
 
@@ -52,7 +52,7 @@ export class BlockingQueries<Subject> {
     this.#releases.set(subject, others.add(release));
     const timeoutMs = this.#view.isStale ? Math.min(waitMs, staleWaitMs) : waitMs;
     this.#gauge.set(++this.#count);
-    if (!client.aborted && !this.#isClosed) await raceTimeout(this.#clock, timeoutMs, released, client);
+    if (!client.aborted && !this.#isClosed) await waitAtMost(this.#clock, released, timeoutMs, client);
     this.#gauge.set(--this.#count);
     others.delete(release);
     if (others.size === 0 && this.#releases.get(subject) === others) this.#releases.delete(subject);

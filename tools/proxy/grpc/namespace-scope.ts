@@ -3,7 +3,7 @@
 
 import { ServerError, Status } from "nice-grpc-common";
 import type { Clock } from "../../../lib/time/clock.ts";
-import { raceTimeout } from "../../../lib/time/sleep.ts";
+import { waitAtMost } from "../../../lib/time/time-limit.ts";
 import {
   AlarmRequest,
   AlarmRequest_AlarmAction,
@@ -94,7 +94,7 @@ export class NamespaceLeases {
       },
       () => undefined,
     );
-    return raceTimeout(this.#clock, maxRenewalDelayMs, checked);
+    return waitAtMost(this.#clock, checked, maxRenewalDelayMs).then(() => undefined);
   };
 
   async #hasOutsideKeys(id: bigint, context: CallContext): Promise<boolean> {

@@ -7,7 +7,7 @@ import { withLookupHints } from "../../../lib/net/own-address.ts";
 import { bindHostOf } from "../../../lib/net/system-dual-stack.ts";
 import { type Link, linkSockets, resetConnection } from "../../../lib/net/system-link.ts";
 import type { Clock } from "../../../lib/time/clock.ts";
-import { raceTimeout } from "../../../lib/time/sleep.ts";
+import { waitAtMost } from "../../../lib/time/time-limit.ts";
 import { portOf } from "../../../server/transport/listen-url.ts";
 import { createHostFilter } from "./host-filter.ts";
 import { type Remote, RemoteList, remoteName } from "./remote-list.ts";
@@ -98,7 +98,7 @@ export class TcpGateway implements AsyncDisposable {
     const endMs = clock.nowMs() + timeoutMs;
     while (this.#links.size > 0 && clock.nowMs() < endMs) {
       for (const link of this.#links) if (clock.nowMs() - link.passedMs >= drainIdleMs) link.end();
-      await raceTimeout(clock, drainIdleMs / 4, drained);
+      await waitAtMost(clock, drained, drainIdleMs / 4);
     }
     for (const link of this.#links) link.destroy();
   }
@@ -153,7 +153,7 @@ export class TcpGateway implements AsyncDisposable {
     const socket = connect({ ...withLookupHints({ host, port }), allowHalfOpen: true, noDelay: true });
     // Ignore errors until the sockets are linked; the link handles the close event that follows.
     socket.on("error", () => undefined);
-    const connected = await raceTimeout(clock, connectTimeoutMs, once(socket, "connect")).catch(() => undefined);
+    const connected = await waitAtMost(clock, once(socket, "connect"), connectTimeoutMs).catch(() => undefined);
     if (connected !== undefined) return socket;
     socket.destroy();
     return undefined;

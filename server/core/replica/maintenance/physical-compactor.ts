@@ -2,7 +2,7 @@
 
 import type { StructuredLogger } from "../../../../lib/log/logger.ts";
 import type { Clock, Timer } from "../../../../lib/time/clock.ts";
-import { raceTimeout } from "../../../../lib/time/sleep.ts";
+import { waitAtMost } from "../../../../lib/time/time-limit.ts";
 import type { MvccStore } from "../../state/mvcc/mvcc-store.ts";
 import { ReplicaError } from "../errors.ts";
 import { clearRatio } from "./quota-alarm.ts";
@@ -121,7 +121,7 @@ export class PhysicalCompactor {
     const swept = this.waitFor(revision).then(() => true);
     for (;;) {
       const before = progress();
-      if ((await raceTimeout(clock, maxStuckMs, swept)) || (progress() === before && isPaused())) return;
+      if ((await waitAtMost(clock, swept, maxStuckMs)) || (progress() === before && isPaused())) return;
     }
   }
 

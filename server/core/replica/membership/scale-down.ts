@@ -5,7 +5,8 @@
 
 import type { StructuredLogger } from "../../../../lib/log/logger.ts";
 import type { Clock } from "../../../../lib/time/clock.ts";
-import { raceTimeout, sleepUnref } from "../../../../lib/time/sleep.ts";
+import { sleepUnref } from "../../../../lib/time/sleep.ts";
+import { waitAtMost } from "../../../../lib/time/time-limit.ts";
 import { systemUser } from "../../state/auth/auth-command.ts";
 import type { Member } from "../../state/cluster/member-codec.ts";
 import { StateError } from "../../state/errors.ts";
@@ -55,7 +56,7 @@ export class ScaleDown {
   /** First waits until this member or all surplus ones are removed, for at most {@link maxRemovalWaitMs}. */
   async close(): Promise<void> {
     const { clock, logger } = this.#options;
-    await raceTimeout(clock, maxRemovalWaitMs, this.#waitForRemovals());
+    await waitAtMost(clock, this.#waitForRemovals(), maxRemovalWaitMs);
     this.#closed.abort();
     if (!this.#isRemovalPending()) return;
     logger.log("error", "failed to finish the scale-down before stopping; the cluster still has surplus members", {

@@ -9,7 +9,7 @@ import { setImmediate } from "node:timers/promises";
 import { isDeepStrictEqual } from "node:util";
 import * as grpc from "@grpc/grpc-js";
 import { createRandom, type SeededRandom } from "../../../../lib/seeded-random.ts";
-import { systemClock } from "../../../../lib/time/timers.ts";
+import { globalClock } from "../../../../lib/time/global-clock.ts";
 import { Registry, type ServiceCallOptions, type ServiceRequestInit } from "../../../../recipes/index.ts";
 import type { Client, QuorateError } from "../../../../sdk/index.ts";
 import { iterations } from "../../../support/iterations.ts";
@@ -88,8 +88,8 @@ function http(t: TestContext): Protocol {
   };
   // A `timeout` fires the attempt's timer, which must be that of 5 minutes whether or not the call has a signal.
   let fireTimeout: (() => void) | undefined;
-  const { setTimer } = systemClock;
-  t.mock.method(systemClock, "setTimer", (...args: Parameters<typeof setTimer>) => {
+  const { setTimer } = globalClock;
+  t.mock.method(globalClock, "setTimer", (...args: Parameters<typeof setTimer>) => {
     if (args[0] === 300_000) fireTimeout = args[1];
     return setTimer(...args);
   });

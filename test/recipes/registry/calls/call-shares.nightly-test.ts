@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { systemRandom } from "../../../../lib/random.ts";
 import { createRandom } from "../../../../lib/seeded-random.ts";
-import { systemClock } from "../../../../lib/time/timers.ts";
+import { globalClock } from "../../../../lib/time/global-clock.ts";
 import { Registry } from "../../../../recipes/index.ts";
 import type { AttemptEnd } from "../../../../recipes/registry/calls/attempt.ts";
 import {
@@ -23,7 +23,7 @@ const range = (length: number): number[] => Array.from({ length }, (_, index) =>
 for (const strategy of strategies) {
   test(`${strategy} gives the expected shares, however few calls each caller makes`, () => {
     const source = createRandom(1);
-    const timing = { clock: systemClock, random: { ...systemRandom, next: () => source.next() } };
+    const timing = { clock: globalClock, random: { ...systemRandom, next: () => source.next() } };
     const calls = 1200;
     const differences: string[] = [];
     const check = (weights: number[], expected: number[], preferredZones: string[]): void => {

@@ -2,8 +2,8 @@
 import assert from "node:assert/strict";
 import { after, test } from "node:test";
 import * as grpc from "@grpc/grpc-js";
-import { type Clock } from "../../../../lib/time/clock.ts";
-import { systemClock } from "../../../../lib/time/timers.ts";
+import type { Clock } from "../../../../lib/time/clock.ts";
+import { globalClock } from "../../../../lib/time/global-clock.ts";
 import { Registry, registerGrpcResolver } from "../../../../recipes/index.ts";
 import { maxStaleAfterCloseMs } from "../../../../recipes/registry/resolver/resolver.ts";
 import { rejection } from "../../../sdk/harness.ts";
@@ -122,8 +122,8 @@ eachTarget((world) => {
     });
     let isClosing = false;
     const setTimer: Clock["setTimer"] = (delayMs, ...rest) =>
-      systemClock.setTimer(isClosing && delayMs === maxStaleAfterCloseMs ? 0 : delayMs, ...rest);
-    const client = await world.connect({ clock: { ...systemClock, setTimer } });
+      globalClock.setTimer(isClosing && delayMs === maxStaleAfterCloseMs ? 0 : delayMs, ...rest);
+    const client = await world.connect({ clock: { ...globalClock, setTimer } });
     const scheme = ownScheme();
     registerGrpcResolver(grpc, new Registry(client), { scheme });
     using caller = new Caller(`${scheme}:///${service}`);

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { systemRandom } from "../../../../lib/random.ts";
 import { createRandom } from "../../../../lib/seeded-random.ts";
-import { systemClock } from "../../../../lib/time/timers.ts";
+import { globalClock } from "../../../../lib/time/global-clock.ts";
 import type { ServiceEndpoint } from "../../../../recipes/index.ts";
 import { Balancer } from "../../../../recipes/registry/resolver/balancer.ts";
 import { groupByZone } from "../../../../recipes/registry/resolver/locality.ts";
@@ -33,7 +33,7 @@ class History {
   constructor(seed: number, strategy: LoadBalancingStrategy, preferredZones: readonly string[]) {
     this.source = createRandom(seed);
     this.#zones = preferredZones;
-    const clock = { ...systemClock, nowMs: () => this.nowMs, setTimer: () => ({ cancel: () => undefined }) };
+    const clock = { ...globalClock, nowMs: () => this.nowMs, setTimer: () => ({ cancel: () => undefined }) };
     const random = { ...systemRandom, next: () => this.source.next() };
     this.balancer = new Balancer({ clock, random }, { strategy, preferredZones, ejection }, () => undefined);
   }

@@ -1,6 +1,7 @@
 // Runs one scenario with one list of choices, and checks that nothing is left: rule 4.
 import { getEventListeners } from "node:events";
-import { sharedProcessRef, systemClock } from "../../../../lib/time/timers.ts";
+import { globalClock } from "../../../../lib/time/global-clock.ts";
+import { sharedProcessRef } from "../../../../lib/time/keep-process-alive.ts";
 import { runIsolated } from "../recipes/app.ts";
 import { Actor } from "./actor.ts";
 import { type Context, lockPrefix } from "./call.ts";
@@ -59,7 +60,7 @@ async function play(context: Context, scenario: Scenario, maxGuard: number): Pro
   const { stage, injector, ledger, subject } = context;
   const processRefs = new Set<object>();
   // `runIsolated` restores these. The recipes use the system clock only to keep the process alive.
-  systemClock.setTimer = sharedProcessRef.hold = () => {
+  globalClock.setTimer = sharedProcessRef.hold = () => {
     const timer = { cancel: () => void processRefs.delete(timer) };
     processRefs.add(timer);
     return timer;

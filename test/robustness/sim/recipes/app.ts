@@ -3,7 +3,8 @@ import { AsyncLocalStorage } from "node:async_hooks";
 import { syncBuiltinESMExports } from "node:module";
 import os from "node:os";
 import type { SeededRandom } from "../../../../lib/seeded-random.ts";
-import { sharedProcessRef, systemClock } from "../../../../lib/time/timers.ts";
+import { globalClock } from "../../../../lib/time/global-clock.ts";
+import { sharedProcessRef } from "../../../../lib/time/keep-process-alive.ts";
 import { Client, type ClientOptions, QuorateError } from "../../../../sdk/index.ts";
 import { Faults } from "../../../support/faults.ts";
 import type { Change } from "../../linearizability/operation.ts";
@@ -55,7 +56,7 @@ export async function runIsolated(
     [process, "emitWarning", (warning: unknown) => onWarning(String(warning))],
     // A crashed client would keep the real process alive forever.
     [sharedProcessRef, "hold", () => ({ cancel: () => undefined })],
-    [systemClock, "setTimer", () => ({ cancel: () => undefined })],
+    [globalClock, "setTimer", () => ({ cancel: () => undefined })],
     [AsyncLocalStorage.prototype, "run", recordAndRun],
   ] as const;
   const originals = replacements.map(([object, name]) => [object, name, Reflect.get(object, name)] as const);

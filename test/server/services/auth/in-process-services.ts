@@ -7,7 +7,8 @@ import { ServerError } from "nice-grpc-common";
 import { silentLogger } from "../../../../lib/log/logger.ts";
 import { noMetrics } from "../../../../lib/metrics.ts";
 import { createRandom } from "../../../../lib/seeded-random.ts";
-import { keepProcessAlive, systemClock } from "../../../../lib/time/system-clock.ts";
+import { keepProcessAlive } from "../../../../lib/time/keep-process-alive.ts";
+import { systemClock } from "../../../../lib/time/system-clock.ts";
 import { methodShapes } from "../../../../proto/gen/descriptors.ts";
 import { WatchResponse } from "../../../../proto/gen/etcdserverpb/rpc.ts";
 import { Snapshots } from "../../../../server/backup/snapshots.ts";
@@ -70,7 +71,7 @@ export class InProcessServices {
     disk.makeDir(folder);
     const hasLeader = Promise.withResolvers<void>();
     const [clock, random, logger] = [systemClock, createRandom(2), silentLogger];
-    const closers: (() => Promise<void> | void)[] = [keepProcessAlive()];
+    const closers: (() => Promise<void> | void)[] = [keepProcessAlive().cancel];
     t.after(async () => {
       for (const close of closers.reverse()) await close();
     });

@@ -6,7 +6,8 @@
 
 import type { StructuredLogger } from "../../../../lib/log/logger.ts";
 import { type Backoff, backoffMs } from "../../../../lib/time/backoff.ts";
-import { sleep, systemClock } from "../../../../lib/time/timers.ts";
+import { systemClock } from "../../../../lib/time/system-clock.ts";
+import { sleep } from "../../../../lib/time/timers.ts";
 import { AuthError, type Client, connect, type KeyValue, QuorateError } from "../../../../sdk/index.ts";
 import type { MemberConfig } from "../../../../server/config.ts";
 import { memberIdOf } from "../../../../server/core/state/cluster/member-id.ts";

@@ -6,7 +6,7 @@
 //   32 to 63 The store's revision, as after a delete, with a checksum of the number of keys and their newest revision.
 
 import type { Clock } from "../../../../lib/time/clock.ts";
-import { raceTimeout } from "../../../../lib/time/sleep.ts";
+import { waitAtMost } from "../../../../lib/time/time-limit.ts";
 import {
   bytesCodec,
   type Client,
@@ -137,7 +137,7 @@ export class KvRange {
     const options = { codec: bytesCodec, startRevision: compacted - 1n, resync: "error" } as const;
     await using watch = this.client.watch(keyBytes, options);
     try {
-      await raceTimeout(this.#clock, readTimeoutMs, watch[Symbol.asyncIterator]().next());
+      await waitAtMost(this.#clock, watch[Symbol.asyncIterator]().next(), readTimeoutMs);
       return undefined;
     } catch (error) {
       if (error instanceof CompactedError) return error.compactRevision;

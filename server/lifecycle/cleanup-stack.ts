@@ -1,10 +1,11 @@
 // A stack of cleanup functions that run in reverse order. A resource that is added after closing has begun is closed
-// too, so that stopping a member during startup leaks nothing.
+// too, so that stopping a member during startup leaks nothing. `AsyncDisposableStack` would leave it open, and a second
+// disposal would not wait for the first.
 import { StartError } from "./datadir/identity.ts";
 
 type Close = () => Promise<void> | void;
 
-export class DisposableStack {
+export class CleanupStack {
   readonly #closers: Close[] = [];
   #closing: Promise<void> | undefined;
 
