@@ -1,10 +1,8 @@
 // Worker threads must start in a process whose script was passed on the command line.
 import assert from "node:assert/strict";
-import { mkdtempSync, rmSync } from "node:fs";
-import { tmpdir } from "node:os";
-import { join } from "node:path";
 import { test } from "node:test";
 import { mustRun } from "../support/process.ts";
+import { scopedTempDir } from "../support/temp-dir.ts";
 
 const program = `
   const { LmdbStore } = await import(process.env.ROOT + "server/core/storage/lmdb-store.ts");
@@ -17,13 +15,9 @@ const program = `
 `;
 
 test("the store's writer thread starts in an inline script", async () => {
-  const dir = mkdtempSync(join(tmpdir(), "quorate-typed-"));
-  try {
-    const env = { ...process.env, FOLDER: dir, ROOT: new URL("../../", import.meta.url).href };
-    const words = ["--input-type=module", "--eval", program];
-    const { stdout } = await mustRun(process.execPath, words, { env });
-    assert.match(stdout, /^stored$/m);
-  } finally {
-    rmSync(dir, { recursive: true, force: true });
-  }
+  using dir = scopedTempDir();
+  const env = { ...process.env, FOLDER: dir.path, ROOT: new URL("../../", import.meta.url).href };
+  const words = ["--input-type=module", "--eval", program];
+  const { stdout } = await mustRun(process.execPath, words, { env });
+  assert.match(stdout, /^stored$/m);
 });

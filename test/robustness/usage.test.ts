@@ -1,10 +1,10 @@
 import assert from "node:assert/strict";
+import { join } from "node:path";
 import { test } from "node:test";
-import { fileURLToPath } from "node:url";
 import { launchNode } from "../support/process.ts";
 
 test("the matrix prints its usage for --help and for an unknown option", async () => {
-  const program = fileURLToPath(new URL("chaos/chaos.ts", import.meta.url));
+  const program = join(import.meta.dirname, "chaos/chaos.ts");
   for (const [option, expected] of [
     ["--help", 0],
     ["--unknown", 2],

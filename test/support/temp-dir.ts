@@ -1,4 +1,4 @@
-import { mkdtempSync, rmSync } from "node:fs";
+import { type DisposableTempDir, mkdtempDisposableSync, mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import type { TestContext } from "node:test";
@@ -12,3 +12,6 @@ export function tempDir(t: TestContext): string {
   t.signal.addEventListener("abort", () => rmSync(dir, { recursive: true, force: true }), { once: true });
   return dir;
 }
+
+/** Creates a temporary directory for `using`, where there is no test to own it. */
+export const scopedTempDir = (): DisposableTempDir => mkdtempDisposableSync(join(tmpdir(), "quorate-test-"));

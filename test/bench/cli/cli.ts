@@ -1,8 +1,8 @@
 // `npm run bench -- cli`: the time from the start of a command to its exit.
 import { execFileSync } from "node:child_process";
-import { mkdtempSync, rmSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { mkdtempSync } from "node:fs";
 import { dirname, join } from "node:path";
+import { scopedTempDir } from "../../support/temp-dir.ts";
 import { describeMachine } from "../lib/machine.ts";
 import { inOrderOfRun } from "../lib/run-order.ts";
 import { median } from "../lib/statistics.ts";
@@ -54,27 +54,24 @@ export async function runCli(args: readonly string[]): Promise<number> {
   }
   const runs = numberOf("runs", flags.runs ?? "5", 1);
   const targets = targetsOf(flags);
-  const workDir = mkdtempSync(join(tmpdir(), "quorate-bench-cli-"));
-  try {
-    if (flags.secure) await writeCertificates(workDir);
-    await using server = await startCluster(targets[0]!, 1, flags.secure ?? false, workDir);
-    const login = {
-      ETCDCTL_CACERT: join(workDir, "ca.pem"),
-      ETCDCTL_USER: `${credentials.username}:${credentials.password}`,
-    };
-    const env = { ETCDCTL_ENDPOINTS: server.endpoints.join(), ...(flags.secure && login) };
-    // Each program has its own code cache.
-    const contenders: Contender[] = targets.map((target) => ({
-      ...target,
-      ...(target.kind === "etcd" && { name: "etcdctl", program: join(dirname(target.program), "etcdctl") }),
-      env: { ...env, HOME: mkdtempSync(join(workDir, "home-")) },
-    }));
-    contenders.push({ ...targets[0]!, name: "quorate, no cache", env: { ...env, NODE_DISABLE_COMPILE_CACHE: "1" } });
-    process.stdout.write(`${describeMachine(workDir)}\n\n${compare(contenders, runs)}\n`);
-    return 0;
-  } finally {
-    rmSync(workDir, { recursive: true, force: true });
-  }
+  using scratch = scopedTempDir();
+  const workDir = scratch.path;
+  if (flags.secure) await writeCertificates(workDir);
+  await using server = await startCluster(targets[0]!, 1, flags.secure ?? false, workDir);
+  const login = {
+    ETCDCTL_CACERT: join(workDir, "ca.pem"),
+    ETCDCTL_USER: `${credentials.username}:${credentials.password}`,
+  };
+  const env = { ETCDCTL_ENDPOINTS: server.endpoints.join(), ...(flags.secure && login) };
+  // Each program has its own code cache.
+  const contenders: Contender[] = targets.map((target) => ({
+    ...target,
+    ...(target.kind === "etcd" && { name: "etcdctl", program: join(dirname(target.program), "etcdctl") }),
+    env: { ...env, HOME: mkdtempSync(join(workDir, "home-")) },
+  }));
+  contenders.push({ ...targets[0]!, name: "quorate, no cache", env: { ...env, NODE_DISABLE_COMPILE_CACHE: "1" } });
+  process.stdout.write(`${describeMachine(workDir)}\n\n${compare(contenders, runs)}\n`);
+  return 0;
 }
 
 /** Measures every row, and returns the table. */

@@ -1,11 +1,9 @@
 // `npm run bench -- crash`: how long a killed process keeps its lock and its registration with `revokeOnDisconnect`.
 import { once } from "node:events";
-import { mkdtempSync, rmSync } from "node:fs";
-import { tmpdir } from "node:os";
-import { join } from "node:path";
 import { Mutex, Registry } from "../../../recipes/index.ts";
 import { type Client, connect } from "../../../sdk/index.ts";
 import { launchNode } from "../../support/process.ts";
+import { scopedTempDir } from "../../support/temp-dir.ts";
 import { describeMachine } from "../lib/machine.ts";
 import { median } from "../lib/statistics.ts";
 import { formatTable } from "../lib/text-table.ts";
@@ -36,33 +34,30 @@ export async function runCrash(args: readonly string[], record?: Recorder): Prom
     return 0;
   }
   const [size, count] = [numberOf("members", members, 1), numberOf("kills", kills, 1)];
-  const workDir = mkdtempSync(join(tmpdir(), "quorate-bench-crash-"));
-  try {
-    await using cluster = await Cluster.plan(
-      { target: quorateTarget(), mode: "plain", workDir, driverProgram: "" },
-      size,
-    );
-    await Promise.all(cluster.members.map((member) => member.start()));
-    const endpoints = cluster.members.map(({ endpoint }) => endpoint);
-    await using client = await connect({ endpoints });
-    const samples: Sample[] = [];
-    while (samples.length < count) samples.push(await measure(client, endpoints, `crash-${samples.length}`));
-    for (const [lockMs, resolverMs] of samples)
-      record?.({ mode: "plain", row: "crash", server: "quorate" }, { lockMs, resolverMs });
-    const rows = ["the next holder has the lock", "the instance is removed"].map((title, i) => {
-      const times = samples.map((sample) => sample[i]!);
-      return [title, median(times).toFixed(0), Math.max(...times).toFixed(0)];
-    });
-    const columns = [
-      { title: "Milliseconds from SIGKILL", align: "left" },
-      { title: "median" },
-      { title: "max" },
-    ] as const;
-    process.stdout.write(`${describeMachine(workDir)}\n\n${formatTable(columns, rows)}\n`);
-    return 0;
-  } finally {
-    rmSync(workDir, { recursive: true, force: true });
-  }
+  using scratch = scopedTempDir();
+  const workDir = scratch.path;
+  await using cluster = await Cluster.plan(
+    { target: quorateTarget(), mode: "plain", workDir, driverProgram: "" },
+    size,
+  );
+  await Promise.all(cluster.members.map((member) => member.start()));
+  const endpoints = cluster.members.map(({ endpoint }) => endpoint);
+  await using client = await connect({ endpoints });
+  const samples: Sample[] = [];
+  while (samples.length < count) samples.push(await measure(client, endpoints, `crash-${samples.length}`));
+  for (const [lockMs, resolverMs] of samples)
+    record?.({ mode: "plain", row: "crash", server: "quorate" }, { lockMs, resolverMs });
+  const rows = ["the next holder has the lock", "the instance is removed"].map((title, i) => {
+    const times = samples.map((sample) => sample[i]!);
+    return [title, median(times).toFixed(0), Math.max(...times).toFixed(0)];
+  });
+  const columns = [
+    { title: "Milliseconds from SIGKILL", align: "left" },
+    { title: "median" },
+    { title: "max" },
+  ] as const;
+  process.stdout.write(`${describeMachine(workDir)}\n\n${formatTable(columns, rows)}\n`);
+  return 0;
 }
 
 async function measure(client: Client, endpoints: readonly string[], name: string): Promise<Sample> {

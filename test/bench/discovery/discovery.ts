@@ -2,8 +2,8 @@
 // records.
 import { spawnSync } from "node:child_process";
 import { Resolver } from "node:dns/promises";
-import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
-import { availableParallelism, tmpdir } from "node:os";
+import { writeFileSync } from "node:fs";
+import { availableParallelism } from "node:os";
 import { join } from "node:path";
 import { parseArgs } from "node:util";
 import { type Client, connect } from "../../../sdk/index.ts";
@@ -12,6 +12,7 @@ import { cacheFolder, firstMissing, run, sources } from "../../compat/interop/pr
 import { freePorts } from "../../support/free-ports.ts";
 import { quorateProgram } from "../../support/paths.ts";
 import { installedTargets } from "../../support/server-under-test.ts";
+import { scopedTempDir } from "../../support/temp-dir.ts";
 import { waitFor } from "../../support/wait.ts";
 import { median } from "../lib/statistics.ts";
 import { formatTable } from "../lib/text-table.ts";
@@ -51,58 +52,55 @@ export async function runDiscovery(args: readonly string[]): Promise<number> {
   const coredns = join(cacheFolder("coredns"), "interop");
   run("go", ["build", "-o", coredns, "."], join(sources, "coredns"));
 
-  const folder = mkdtempSync(join(tmpdir(), "quorate-bench-dns-"));
+  using scratch = scopedTempDir();
+  const folder = scratch.path;
   await using store = await etcd.start();
-  try {
-    await using client = await connect(store.endpoint);
-    await register(client, options);
-    const [ownPort, plainPort, cachedPort] = (await freePorts(3)) as [number, number, number];
-    const configFile = join(folder, "Corefile");
-    const zone = (port: number, more: string): string =>
-      `skydns.local:${port} {\n  bind 127.0.0.1\n  etcd {\n    endpoint ${store.endpoint}\n  }\n${more}}\n`;
-    const own = [quorateProgram, "registry", "serve", `--endpoints=${store.endpoint}`, "--http-addr="];
-    const pinned = (program: string, ...more: readonly string[]) =>
-      startBackground({
-        program: "taskset",
-        args: ["--cpu-list", "0", program, ...more],
-        env: { GOMAXPROCS: "1" },
-      });
-    await using _own = pinned(
-      process.execPath,
-      ...own,
-      `--dns-addr=127.0.0.1:${ownPort}`,
-      "--skydns-domain=skydns.local",
-    );
-    writeFileSync(configFile, zone(plainPort, "") + zone(cachedPort, "  cache\n"));
-    await using _theirs = pinned(coredns, "-conf", configFile);
-    const servers: readonly Server[] = [
-      { name: "quorate registry serve, registry", domain: "service.quorate", port: ownPort },
-      { name: "quorate registry serve, CoreDNS's records", domain: "skydns.local", port: ownPort },
-      { name: "CoreDNS", domain: "skydns.local", port: plainPort },
-      { name: "CoreDNS with its cache", domain: "skydns.local", port: cachedPort },
-    ];
-    for (const server of servers) await untilAnswered(server);
-    const rates = new Map(servers.map((server) => [server, [] as number[]]));
-    // Run 0 is the warm-up.
-    for (let index = 0; index <= options.runs; index++) {
-      for (const server of servers) {
-        const rate = measure(server, folder, options);
-        if (index > 0) rates.get(server)!.push(rate);
-      }
-    }
-    const plain = median(rates.get(servers[2]!)!);
-    const rows = servers.map((server) => {
-      const rate = median(rates.get(server)!);
-      return [server.name, Math.round(rate).toLocaleString("en"), `${(rate / plain).toFixed(1)} x`];
+  await using client = await connect(store.endpoint);
+  await register(client, options);
+  const [ownPort, plainPort, cachedPort] = (await freePorts(3)) as [number, number, number];
+  const configFile = join(folder, "Corefile");
+  const zone = (port: number, more: string): string =>
+    `skydns.local:${port} {\n  bind 127.0.0.1\n  etcd {\n    endpoint ${store.endpoint}\n  }\n${more}}\n`;
+  const own = [quorateProgram, "registry", "serve", `--endpoints=${store.endpoint}`, "--http-addr="];
+  const pinned = (program: string, ...more: readonly string[]) =>
+    startBackground({
+      program: "taskset",
+      args: ["--cpu-list", "0", program, ...more],
+      env: { GOMAXPROCS: "1" },
     });
-    const title = `${options.services} services of ${options.instances} instances`;
-    process.stdout.write(
-      `${formatTable([{ title, align: "left" }, { title: "answers/s" }, { title: "of CoreDNS" }], rows)}\n`,
-    );
-    return 0;
-  } finally {
-    rmSync(folder, { recursive: true, force: true });
+  await using _own = pinned(
+    process.execPath,
+    ...own,
+    `--dns-addr=127.0.0.1:${ownPort}`,
+    "--skydns-domain=skydns.local",
+  );
+  writeFileSync(configFile, zone(plainPort, "") + zone(cachedPort, "  cache\n"));
+  await using _theirs = pinned(coredns, "-conf", configFile);
+  const servers: readonly Server[] = [
+    { name: "quorate registry serve, registry", domain: "service.quorate", port: ownPort },
+    { name: "quorate registry serve, CoreDNS's records", domain: "skydns.local", port: ownPort },
+    { name: "CoreDNS", domain: "skydns.local", port: plainPort },
+    { name: "CoreDNS with its cache", domain: "skydns.local", port: cachedPort },
+  ];
+  for (const server of servers) await untilAnswered(server);
+  const rates = new Map(servers.map((server) => [server, [] as number[]]));
+  // Run 0 is the warm-up.
+  for (let index = 0; index <= options.runs; index++) {
+    for (const server of servers) {
+      const rate = measure(server, folder, options);
+      if (index > 0) rates.get(server)!.push(rate);
+    }
   }
+  const plain = median(rates.get(servers[2]!)!);
+  const rows = servers.map((server) => {
+    const rate = median(rates.get(server)!);
+    return [server.name, Math.round(rate).toLocaleString("en"), `${(rate / plain).toFixed(1)} x`];
+  });
+  const title = `${options.services} services of ${options.instances} instances`;
+  process.stdout.write(
+    `${formatTable([{ title, align: "left" }, { title: "answers/s" }, { title: "of CoreDNS" }], rows)}\n`,
+  );
+  return 0;
 }
 
 interface Options {

@@ -1,8 +1,6 @@
 // `npm run bench -- fleet`: the cost of thousands of registered processes that watch each other.
-import { mkdtempSync, rmSync } from "node:fs";
-import { tmpdir } from "node:os";
-import { join } from "node:path";
 import { launch } from "../../support/process.ts";
+import { scopedTempDir } from "../../support/temp-dir.ts";
 import { describeMachine } from "../lib/machine.ts";
 import { inOrderOfRun } from "../lib/run-order.ts";
 import { median } from "../lib/statistics.ts";
@@ -47,47 +45,44 @@ export async function runFleet(args: readonly string[], record?: Recorder): Prom
     return 0;
   }
   const { targets, mode } = options;
-  const workDir = mkdtempSync(join(tmpdir(), "quorate-bench-fleet-"));
-  try {
-    const driverProgram = await buildDriver(workDir);
-    await writeCertificates(workDir);
-    const samples = new Map(targets.map((target) => [target, [] as Run[]]));
-    for (let run = 1; run <= options.runs; run++) {
-      for (const target of inOrderOfRun(targets, run)) {
-        process.stderr.write(`run ${run} of ${options.runs}: ${target.name}\n`);
-        const measured = await measure({ target, mode, workDir, driverProgram }, options);
-        samples.get(target)!.push(measured);
-        for (const [row, figures] of measured) record?.({ mode, row, server: target.name }, figures);
-      }
+  using scratch = scopedTempDir();
+  const workDir = scratch.path;
+  const driverProgram = await buildDriver(workDir);
+  await writeCertificates(workDir);
+  const samples = new Map(targets.map((target) => [target, [] as Run[]]));
+  for (let run = 1; run <= options.runs; run++) {
+    for (const target of inOrderOfRun(targets, run)) {
+      process.stderr.write(`run ${run} of ${options.runs}: ${target.name}\n`);
+      const measured = await measure({ target, mode, workDir, driverProgram }, options);
+      samples.get(target)!.push(measured);
+      for (const [row, figures] of measured) record?.({ mode, row, server: target.name }, figures);
     }
-    const row = (title: string, digits: number, figureOf: (run: Run) => number, summarize = median): string[] => {
-      const figures = [...samples.values()].map((runs) => summarize(runs.map(figureOf)));
-      const ratios = figures.slice(1).map((other) => (other > 0 ? (figures[0]! / other).toFixed(2) : "-"));
-      return [title, ...figures.map((figure) => figure.toFixed(digits)), ...ratios];
-    };
-    const highest = (name: string) => (run: Run) => Math.max(...[...run.values()].map((all) => all[name] ?? 0));
-    const table = formatTable(
-      [
-        { title: `${options.processes} processes`, align: "left" },
-        ...targets.map(({ name }) => ({ title: name })),
-        ...targets.slice(1).map(({ name }) => ({ title: `ratio to ${name}` })),
-      ],
-      [
-        ...options.phases.flatMap(({ step, title }) => [
-          row(`${title}: server CPU, s`, 2, (run) => run.get(step)!["cpuMs"]! / 1000),
-          row(`${title}: duration, s`, 1, (run) => run.get(step)!["value"]! / 1000),
-        ]),
-        row("peak anonymous memory of a member, MiB", 0, highest("anonymousMib")),
-        row("slowest renewal, ms", 0, highest("renewalMs")),
-        row("longest delay in the load generator, ms", 0, highest("driverDelayMs")),
-        row("lost leases, worst run", 0, highest("lostLeases"), (values) => Math.max(...values)),
-      ],
-    );
-    process.stdout.write(`${describeMachine(workDir)}\n\n${table}\n`);
-    return samples.get(targets[0]!)!.some((run) => highest("lostLeases")(run) > 0) ? 1 : 0;
-  } finally {
-    rmSync(workDir, { recursive: true, force: true });
   }
+  const row = (title: string, digits: number, figureOf: (run: Run) => number, summarize = median): string[] => {
+    const figures = [...samples.values()].map((runs) => summarize(runs.map(figureOf)));
+    const ratios = figures.slice(1).map((other) => (other > 0 ? (figures[0]! / other).toFixed(2) : "-"));
+    return [title, ...figures.map((figure) => figure.toFixed(digits)), ...ratios];
+  };
+  const highest = (name: string) => (run: Run) => Math.max(...[...run.values()].map((all) => all[name] ?? 0));
+  const table = formatTable(
+    [
+      { title: `${options.processes} processes`, align: "left" },
+      ...targets.map(({ name }) => ({ title: name })),
+      ...targets.slice(1).map(({ name }) => ({ title: `ratio to ${name}` })),
+    ],
+    [
+      ...options.phases.flatMap(({ step, title }) => [
+        row(`${title}: server CPU, s`, 2, (run) => run.get(step)!["cpuMs"]! / 1000),
+        row(`${title}: duration, s`, 1, (run) => run.get(step)!["value"]! / 1000),
+      ]),
+      row("peak anonymous memory of a member, MiB", 0, highest("anonymousMib")),
+      row("slowest renewal, ms", 0, highest("renewalMs")),
+      row("longest delay in the load generator, ms", 0, highest("driverDelayMs")),
+      row("lost leases, worst run", 0, highest("lostLeases"), (values) => Math.max(...values)),
+    ],
+  );
+  process.stdout.write(`${describeMachine(workDir)}\n\n${table}\n`);
+  return samples.get(targets[0]!)!.some((run) => highest("lostLeases")(run) > 0) ? 1 : 0;
 }
 
 async function measure(setup: Setup, options: Options): Promise<Run> {

@@ -1,9 +1,7 @@
 // `npm run bench -- idle`: the CPU use of three members that are idle or nearly so.
-import { mkdtempSync, rmSync } from "node:fs";
-import { tmpdir } from "node:os";
-import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { connect } from "../../../sdk/index.ts";
+import { scopedTempDir } from "../../support/temp-dir.ts";
 import { describeMachine } from "../lib/machine.ts";
 import { totalCpuSeconds } from "../lib/process-usage.ts";
 import { inOrderOfRun } from "../lib/run-order.ts";
@@ -31,24 +29,21 @@ export async function runIdle(args: readonly string[]): Promise<number> {
     process.stdout.write(idleUsage);
     return 0;
   }
-  const workDir = mkdtempSync(join(tmpdir(), "quorate-bench-idle-"));
-  try {
-    const samples = new Map(targets.map((target) => [target, [] as number[][]]));
-    for (let run = 1; run <= runs; run++) {
-      for (const target of inOrderOfRun(targets, run)) {
-        process.stderr.write(`run ${run} of ${runs}: ${target.name}\n`);
-        samples.get(target)!.push(await measure(target, workDir, seconds));
-      }
+  using scratch = scopedTempDir();
+  const workDir = scratch.path;
+  const samples = new Map(targets.map((target) => [target, [] as number[][]]));
+  for (let run = 1; run <= runs; run++) {
+    for (const target of inOrderOfRun(targets, run)) {
+      process.stderr.write(`run ${run} of ${runs}: ${target.name}\n`);
+      samples.get(target)!.push(await measure(target, workDir, seconds));
     }
-    const table = formatTable(
-      [{ title: "Percent of a core, three members", align: "left" }, ...targets.map(({ name }) => ({ title: name }))],
-      rows.map((row, i) => [row, ...[...samples.values()].map((all) => median(all.map((one) => one[i]!)).toFixed(1))]),
-    );
-    process.stdout.write(`${describeMachine(workDir)}\n\n${table}\n`);
-    return 0;
-  } finally {
-    rmSync(workDir, { recursive: true, force: true });
   }
+  const table = formatTable(
+    [{ title: "Percent of a core, three members", align: "left" }, ...targets.map(({ name }) => ({ title: name }))],
+    rows.map((row, i) => [row, ...[...samples.values()].map((all) => median(all.map((one) => one[i]!)).toFixed(1))]),
+  );
+  process.stdout.write(`${describeMachine(workDir)}\n\n${table}\n`);
+  return 0;
 }
 
 /** Returns the percent of a core for each row. */

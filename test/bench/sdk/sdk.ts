@@ -1,12 +1,12 @@
 // `npm run bench -- sdk`: gets, puts and locks from one Node.js process, against the `etcd3` package and Redis.
-import { mkdtempSync, readFileSync, rmSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { mkdtempSync, readFileSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { connect } from "../../../sdk/index.ts";
 import { firstMissing } from "../../compat/interop/prepare.ts";
 import { freePorts } from "../../support/free-ports.ts";
 import { repositoryRoot } from "../../support/paths.ts";
 import { launch, mustRun, type TestProcess } from "../../support/process.ts";
+import { scopedTempDir } from "../../support/temp-dir.ts";
 import { describeMachine } from "../lib/machine.ts";
 import { inOrderOfRun } from "../lib/run-order.ts";
 import { listOf, numberOf, parseFlags, UsageError } from "../options.ts";
@@ -50,47 +50,44 @@ export async function runSdk(args: readonly string[], record?: Recorder): Promis
     process.stdout.write(sdkUsage);
     return 0;
   }
-  const workDir = mkdtempSync(join(tmpdir(), "quorate-bench-sdk-"));
-  try {
-    await writeCertificates(workDir);
-    const contenders = contendersOf(options, workDir);
-    const titles = contenders.map(({ title }) => title);
-    const samples: Sample[] = [];
-    const caFile = options.isSecure ? join(workDir, "ca.pem") : undefined;
-    const program = join(import.meta.dirname, "client.ts");
-    for (let run = 1; run <= options.runs; run++) {
-      for (const contender of inOrderOfRun(contenders, run)) {
-        process.stderr.write(`run ${run} of ${options.runs}: ${contender.title}\n`);
-        await using server = await contender.start();
-        const { library, checkout } = contender;
-        const { seconds, warmUpSeconds } = options;
-        const job: Job = {
-          library,
-          checkout,
-          endpoints: server.endpoints,
-          caFile,
-          credentials,
-          rows: options.rows,
-          usesCallbacks: options.usesCallbacks,
-          isTraced: options.isTraced && library === "sdk",
-          seconds,
-          warmUpSeconds,
-        };
-        const { stdout } = await mustRun(process.execPath, [program, JSON.stringify(job)]);
-        const measured: { [row: string]: Figures } = JSON.parse(stdout);
-        const mode = options.isSecure ? "secure" : "plain";
-        for (const [row, figures] of Object.entries(measured)) {
-          samples.push({ row, contender: contender.title, figures });
-          record?.({ mode, row: `sdk-${row}`, server: contender.title }, { ...figures });
-        }
+  using scratch = scopedTempDir();
+  const workDir = scratch.path;
+  await writeCertificates(workDir);
+  const contenders = contendersOf(options, workDir);
+  const titles = contenders.map(({ title }) => title);
+  const samples: Sample[] = [];
+  const caFile = options.isSecure ? join(workDir, "ca.pem") : undefined;
+  const program = join(import.meta.dirname, "client.ts");
+  for (let run = 1; run <= options.runs; run++) {
+    for (const contender of inOrderOfRun(contenders, run)) {
+      process.stderr.write(`run ${run} of ${options.runs}: ${contender.title}\n`);
+      await using server = await contender.start();
+      const { library, checkout } = contender;
+      const { seconds, warmUpSeconds } = options;
+      const job: Job = {
+        library,
+        checkout,
+        endpoints: server.endpoints,
+        caFile,
+        credentials,
+        rows: options.rows,
+        usesCallbacks: options.usesCallbacks,
+        isTraced: options.isTraced && library === "sdk",
+        seconds,
+        warmUpSeconds,
+      };
+      const { stdout } = await mustRun(process.execPath, [program, JSON.stringify(job)]);
+      const measured: { [row: string]: Figures } = JSON.parse(stdout);
+      const mode = options.isSecure ? "secure" : "plain";
+      for (const [row, figures] of Object.entries(measured)) {
+        samples.push({ row, contender: contender.title, figures });
+        record?.({ mode, row: `sdk-${row}`, server: contender.title }, { ...figures });
       }
     }
-    const tables = formatFigures(samples, titles);
-    process.stdout.write(`${[describeMachine(workDir), ...tables].join("\n\n")}\n`);
-    return 0;
-  } finally {
-    rmSync(workDir, { recursive: true, force: true });
   }
+  const tables = formatFigures(samples, titles);
+  process.stdout.write(`${[describeMachine(workDir), ...tables].join("\n\n")}\n`);
+  return 0;
 }
 
 function contendersOf(options: Options, workDir: string): Contender[] {

@@ -1,11 +1,12 @@
 // The processes of the shards benchmark, and the history of their tasks.
-import { fileURLToPath } from "node:url";
+
+import { join } from "node:path";
 import { launchNode, type TestProcess } from "../../support/process.ts";
 import { waitFor } from "../../support/wait.ts";
 import { countTraffic, type Traffic } from "./traffic.ts";
 
 export const itemCount = 1000;
-const program = fileURLToPath(new URL("member.ts", import.meta.url));
+const program = join(import.meta.dirname, "member.ts");
 
 interface Task {
   readonly id: string;

@@ -1,8 +1,6 @@
 // `npm run bench -- shards`: the moves, the failover time and the traffic at rest of `startShards`.
-import { mkdtempSync, rmSync } from "node:fs";
-import { tmpdir } from "node:os";
-import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
+import { scopedTempDir } from "../../support/temp-dir.ts";
 import { describeMachine } from "../lib/machine.ts";
 import { formatCount, formatTable } from "../lib/text-table.ts";
 import { numberOf, parseFlags } from "../options.ts";
@@ -46,20 +44,17 @@ export async function runShards(args: readonly string[]): Promise<number> {
   }
   const seconds = numberOf("seconds", flags.seconds ?? "60", 1);
   const targets = targetsOf(flags);
-  const workDir = mkdtempSync(join(tmpdir(), "quorate-bench-shards-"));
-  try {
-    const results: Result[] = [];
-    for (const target of targets) results.push(await measure(target, workDir, seconds));
-    const titles = ["at most", ...targets.map(({ name }) => name)].map((title) => ({ title }));
-    const table = formatTable(
-      [{ title: `1,000 items, five members, ${seconds} s at rest`, align: "left" }, ...titles],
-      rows.map(([title, target, value]) => [title, target, ...results.map((result) => formatCount(value(result)))]),
-    );
-    process.stdout.write(`${describeMachine(workDir)}\n\n${table}\n`);
-    return results.every(meetsTargets) ? 0 : 1;
-  } finally {
-    rmSync(workDir, { recursive: true, force: true });
-  }
+  using scratch = scopedTempDir();
+  const workDir = scratch.path;
+  const results: Result[] = [];
+  for (const target of targets) results.push(await measure(target, workDir, seconds));
+  const titles = ["at most", ...targets.map(({ name }) => name)].map((title) => ({ title }));
+  const table = formatTable(
+    [{ title: `1,000 items, five members, ${seconds} s at rest`, align: "left" }, ...titles],
+    rows.map(([title, target, value]) => [title, target, ...results.map((result) => formatCount(value(result)))]),
+  );
+  process.stdout.write(`${describeMachine(workDir)}\n\n${table}\n`);
+  return results.every(meetsTargets) ? 0 : 1;
 }
 
 function meetsTargets({ joinStarts, deployStarts, atRest, idle, violations }: Result): boolean {

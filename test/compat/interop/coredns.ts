@@ -1,12 +1,12 @@
 // CoreDNS serves records from the cluster and reflects changes, also while members are killed.
 import assert from "node:assert/strict";
 import { Resolver } from "node:dns/promises";
-import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { type Client, connect, IndeterminateError } from "../../../sdk/index.ts";
 import { freePorts } from "../../support/free-ports.ts";
 import type { ServerUnderTest } from "../../support/server-under-test.ts";
+import { scopedTempDir } from "../../support/temp-dir.ts";
 import { waitFor } from "../../support/wait.ts";
 import { startBackground } from "./background-program.ts";
 import { whileEachIsDown } from "./dying-members.ts";
@@ -17,34 +17,30 @@ const waitTimeoutMs = 60_000;
 export async function tryCoreDns(program: string, members: readonly ServerUnderTest[]): Promise<readonly Outcome[]> {
   const endpoints = members.map(({ endpoint }) => endpoint);
   const [port] = await freePorts(1);
-  const folder = mkdtempSync(join(tmpdir(), "quorate-coredns-"));
-  const configFile = join(folder, "Corefile");
+  using folder = scopedTempDir();
+  const configFile = join(folder.path, "Corefile");
   writeFileSync(
     configFile,
     `skydns.local:${port} {\n  bind 127.0.0.1\n  errors\n  etcd {\n    endpoint ${endpoints.join(" ")}\n  }\n}\n`,
   );
-  try {
-    await using client = await connect(endpoints);
-    await using server = startBackground({ program, args: ["-conf", configFile] });
-    const resolver = new Resolver({ timeout: 5_000, tries: 3 });
-    resolver.setServers([`127.0.0.1:${port}`]);
-    await client.kv.put("/skydns/local/skydns/ready/1", JSON.stringify({ host: "127.0.0.1" }));
-    await waitFor(
-      `CoreDNS answers\n${server.output}`,
-      async () => {
-        if (!server.isRunning) throw new Error(`CoreDNS ended: ${server.output}`);
-        return (await answerOf(() => resolver.resolve4("ready.skydns.local"))).length > 0;
-      },
-      waitTimeoutMs,
-    );
-    return [
-      await outcomeOf("addresses", () => addresses(client, resolver)),
-      await outcomeOf("services", () => services(client, resolver)),
-      await outcomeOf("each member dies in turn", () => membersDie(client, resolver, members)),
-    ];
-  } finally {
-    rmSync(folder, { recursive: true, force: true });
-  }
+  await using client = await connect(endpoints);
+  await using server = startBackground({ program, args: ["-conf", configFile] });
+  const resolver = new Resolver({ timeout: 5_000, tries: 3 });
+  resolver.setServers([`127.0.0.1:${port}`]);
+  await client.kv.put("/skydns/local/skydns/ready/1", JSON.stringify({ host: "127.0.0.1" }));
+  await waitFor(
+    `CoreDNS answers\n${server.output}`,
+    async () => {
+      if (!server.isRunning) throw new Error(`CoreDNS ended: ${server.output}`);
+      return (await answerOf(() => resolver.resolve4("ready.skydns.local"))).length > 0;
+    },
+    waitTimeoutMs,
+  );
+  return [
+    await outcomeOf("addresses", () => addresses(client, resolver)),
+    await outcomeOf("services", () => services(client, resolver)),
+    await outcomeOf("each member dies in turn", () => membersDie(client, resolver, members)),
+  ];
 }
 
 /** Returns an empty list if the lookup fails. */

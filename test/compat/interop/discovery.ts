@@ -1,14 +1,14 @@
 // Clients of Prometheus HTTP service discovery and of Consul's catalog API must find a service through `quorate
 // registry serve`, and notice when it moves or is removed.
-import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { existsSync, readFileSync, writeFileSync } from "node:fs";
 import { createServer, get } from "node:http";
 import type { AddressInfo } from "node:net";
-import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { type Client, connect } from "../../../sdk/index.ts";
 import { freePorts } from "../../support/free-ports.ts";
 import type { TestProcess } from "../../support/process.ts";
 import type { ServerUnderTest } from "../../support/server-under-test.ts";
+import { scopedTempDir } from "../../support/temp-dir.ts";
 import { waitFor } from "../../support/wait.ts";
 import { goValue, startDiscovery } from "../../tools/discovery/http-support.ts";
 import { startBackground } from "./background-program.ts";
@@ -171,32 +171,28 @@ export function prepareReaders(): (members: readonly ServerUnderTest[]) => Promi
 
 async function tryReader(reader: Reader, path: string, client: Client): Promise<void> {
   const key = `${reader.service ?? serviceDefault}/only`;
-  const folder = mkdtempSync(join(tmpdir(), "quorate-discovery-"));
-  try {
-    await using discovery = await startDiscovery(client);
-    await using first = await startInstance();
-    await using second = await startInstance();
-    await client.kv.put(`services/${key}`, goValue(first.address));
-    const { program, found } = await reader.start(path, new URL(discovery.url).host, folder);
-    await using _ = program;
-    const finds = (what: string, ...expected: readonly string[]): Promise<void> =>
-      waitFor(
-        `${what}\n${program.output}`,
-        async () => {
-          if (!program.isRunning) throw new Error(`it ended: ${program.output}`);
-          return (await found()).join() === expected.join();
-        },
-        waitTimeoutMs,
-      );
-    await finds("it finds the service", first.address);
-    // Only the port changes, and the old one still responds, so a client that missed the update keeps using it.
-    await client.kv.put(`services/${key}`, goValue(second.address));
-    await finds("it follows the service", second.address);
-    await client.kv.delete(`services/${key}`);
-    await finds("it notices the end");
-  } finally {
-    rmSync(folder, { recursive: true, force: true });
-  }
+  using folder = scopedTempDir();
+  await using discovery = await startDiscovery(client);
+  await using first = await startInstance();
+  await using second = await startInstance();
+  await client.kv.put(`services/${key}`, goValue(first.address));
+  const { program, found } = await reader.start(path, new URL(discovery.url).host, folder.path);
+  await using _ = program;
+  const finds = (what: string, ...expected: readonly string[]): Promise<void> =>
+    waitFor(
+      `${what}\n${program.output}`,
+      async () => {
+        if (!program.isRunning) throw new Error(`it ended: ${program.output}`);
+        return (await found()).join() === expected.join();
+      },
+      waitTimeoutMs,
+    );
+  await finds("it finds the service", first.address);
+  // Only the port changes, and the old one still responds, so a client that missed the update keeps using it.
+  await client.kv.put(`services/${key}`, goValue(second.address));
+  await finds("it follows the service", second.address);
+  await client.kv.delete(`services/${key}`);
+  await finds("it notices the end");
 }
 
 interface Instance extends AsyncDisposable {

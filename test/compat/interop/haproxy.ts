@@ -1,12 +1,12 @@
 // HAProxy fills a backend from SRV records. It queries over UDP only, and accepts truncated responses.
 import assert from "node:assert/strict";
-import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { Registry } from "../../../recipes/index.ts";
 import { connect } from "../../../sdk/index.ts";
 import { freePorts } from "../../support/free-ports.ts";
 import type { ServerUnderTest } from "../../support/server-under-test.ts";
+import { scopedTempDir } from "../../support/temp-dir.ts";
 import { startBackground } from "./background-program.ts";
 import { endpointsOf, startDiscoveryProcess, tryGet, waitWhileRunning } from "./discovery-process.ts";
 import { type Outcome, outcomeOf } from "./outcomes.ts";
@@ -76,31 +76,27 @@ async function withHaproxy(
 ): Promise<void> {
   await using discovery = await startDiscoveryProcess(members, flags);
   const [statsPort] = (await freePorts(1)) as [number];
-  const directory = mkdtempSync(join(tmpdir(), "quorate-haproxy-"));
-  try {
-    const configFile = join(directory, "haproxy.cfg");
-    writeFileSync(configFile, configOf(discovery.dnsPort, statsPort));
-    await using program = startBackground({ program: "haproxy", args: ["-db", "-n", "100", "-f", configFile] });
-    const servers = async (): Promise<Servers> => {
-      const csv = (await tryGet(`http://127.0.0.1:${statsPort}/stats;csv`)) ?? "";
-      const [header = [], ...rows] = csv.split("\n").map((line) => line.split(","));
-      const [address, weight, status] = ["addr", "weight", "status"].map((name) => header.indexOf(name));
-      const usable = rows.filter((row) => row[0] === "web" && row[status!] === "no check");
-      return usable.map((row) => `${row[address!]}=${row[weight!]}`).sort();
-    };
-    const queries = async (): Promise<number> =>
-      Number(/dns_queries_total\{transport="udp"\} (\d+)/.exec((await tryGet(`${discovery.url}/metrics`))!)![1]);
-    await body({
-      waitForServers: (what, condition) => waitWhileRunning(program, what, async () => condition(await servers())),
-      async assertStable() {
-        const [before, first] = [await servers(), await queries()];
-        await waitWhileRunning(program, "it has sent 50 queries", async () => {
-          assert.deepEqual(await servers(), before);
-          return (await queries()) >= first + 50;
-        });
-      },
-    });
-  } finally {
-    rmSync(directory, { recursive: true, force: true });
-  }
+  using directory = scopedTempDir();
+  const configFile = join(directory.path, "haproxy.cfg");
+  writeFileSync(configFile, configOf(discovery.dnsPort, statsPort));
+  await using program = startBackground({ program: "haproxy", args: ["-db", "-n", "100", "-f", configFile] });
+  const servers = async (): Promise<Servers> => {
+    const csv = (await tryGet(`http://127.0.0.1:${statsPort}/stats;csv`)) ?? "";
+    const [header = [], ...rows] = csv.split("\n").map((line) => line.split(","));
+    const [address, weight, status] = ["addr", "weight", "status"].map((name) => header.indexOf(name));
+    const usable = rows.filter((row) => row[0] === "web" && row[status!] === "no check");
+    return usable.map((row) => `${row[address!]}=${row[weight!]}`).sort();
+  };
+  const queries = async (): Promise<number> =>
+    Number(/dns_queries_total\{transport="udp"\} (\d+)/.exec((await tryGet(`${discovery.url}/metrics`))!)![1]);
+  await body({
+    waitForServers: (what, condition) => waitWhileRunning(program, what, async () => condition(await servers())),
+    async assertStable() {
+      const [before, first] = [await servers(), await queries()];
+      await waitWhileRunning(program, "it has sent 50 queries", async () => {
+        assert.deepEqual(await servers(), before);
+        return (await queries()) >= first + 50;
+      });
+    },
+  });
 }

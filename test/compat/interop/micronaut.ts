@@ -1,8 +1,6 @@
 // Micronaut keeps Consul's ModifyIndex in a 32-bit integer, and blocks on the highest one of each prefix. It therefore
 // runs on a store with many revisions, and after a restore, whose revision alone exceeds 32 bits.
 import assert from "node:assert/strict";
-import { mkdtempSync, rmSync } from "node:fs";
-import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { Registry } from "../../../recipes/index.ts";
@@ -11,6 +9,7 @@ import { bumpOf } from "../../../server/backup/restore-revision.ts";
 import { quorate } from "../../robustness/disaster/local-site.ts";
 import { freePorts } from "../../support/free-ports.ts";
 import type { ServerUnderTest } from "../../support/server-under-test.ts";
+import { scopedTempDir } from "../../support/temp-dir.ts";
 import { enableAuth } from "../../tools/discovery/consul-support.ts";
 import { startBackground } from "./background-program.ts";
 import { addRegistryUser, connectAsRoot, flags } from "./consul-clients.ts";
@@ -53,19 +52,15 @@ export async function tryMicronaut(jar: string, members: readonly ServerUnderTes
 
 /** Saves a snapshot, runs `lose`, and restores all members. */
 async function restore(members: readonly ServerUnderTest[], bump: number, lose?: () => Promise<void>): Promise<void> {
-  const directory = mkdtempSync(join(tmpdir(), "quorate-micronaut-"));
-  try {
-    const snapshot = join(directory, "snapshot.db");
-    await quorate("snapshot", "save", snapshot, `--endpoints=${members[0]!.endpoint}`, "--user=root:root");
-    await lose?.();
-    await Promise.all(members.map((member) => member.kill()));
-    // No client holds a lock, so the members need not wait for the old sessions to expire.
-    const noWait = members[0]!.target === "quorate" ? ["--max-session-ttl=0s"] : [];
-    const restoreFlags = [`--bump-revision=${bump}`, "--mark-compacted", ...noWait];
-    await Promise.all(members.map((member) => member.restore(snapshot, restoreFlags)));
-  } finally {
-    rmSync(directory, { recursive: true, force: true });
-  }
+  using directory = scopedTempDir();
+  const snapshot = join(directory.path, "snapshot.db");
+  await quorate("snapshot", "save", snapshot, `--endpoints=${members[0]!.endpoint}`, "--user=root:root");
+  await lose?.();
+  await Promise.all(members.map((member) => member.kill()));
+  // No client holds a lock, so the members need not wait for the old sessions to expire.
+  const noWait = members[0]!.target === "quorate" ? ["--max-session-ttl=0s"] : [];
+  const restoreFlags = [`--bump-revision=${bump}`, "--mark-compacted", ...noWait];
+  await Promise.all(members.map((member) => member.restore(snapshot, restoreFlags)));
 }
 
 async function startApplication(jar: string, { httpPort }: DiscoveryProcess) {

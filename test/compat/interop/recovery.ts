@@ -1,8 +1,7 @@
 // Checks "Restarting other clients" in docs/operations/backup.md: after a restore and after `--force-new-cluster`, with
 // default settings, these clients do not recover by themselves, and a restart is enough.
 import assert from "node:assert/strict";
-import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { Registry } from "../../../recipes/index.ts";
 import { connect } from "../../../sdk/index.ts";
@@ -11,6 +10,7 @@ import { planMembers } from "../../support/members.ts";
 import { quorateProgram } from "../../support/paths.ts";
 import { mustRun } from "../../support/process.ts";
 import { createMember } from "../../support/server-under-test.ts";
+import { scopedTempDir } from "../../support/temp-dir.ts";
 import { waitFor } from "../../support/wait.ts";
 import { startBackground } from "./background-program.ts";
 import { startDiscoveryProcess, tryGet, waitWhileRunning } from "./discovery-process.ts";
@@ -33,13 +33,12 @@ export const recovery = {
   missing: () => firstMissing("go"),
   async run(): Promise<readonly Run[]> {
     const programs = { resolver: buildResolverExample("example"), frameworks: buildGo("go-frameworks") };
-    const dir = mkdtempSync(join(tmpdir(), "quorate-recovery-"));
-    try {
-      const run = async (title: Procedure) => ({ title, outcomes: await recover(title, programs, join(dir, title)) });
-      return await Promise.all([run("restore"), run("force-new-cluster")]);
-    } finally {
-      rmSync(dir, { recursive: true, force: true });
-    }
+    using dir = scopedTempDir();
+    const run = async (title: Procedure) => ({
+      title,
+      outcomes: await recover(title, programs, join(dir.path, title)),
+    });
+    return await Promise.all([run("restore"), run("force-new-cluster")]);
   },
 };
 

@@ -1,8 +1,8 @@
 // Like member.test.ts, for the SDK.
 import assert from "node:assert/strict";
 import { once } from "node:events";
+import { join } from "node:path";
 import { type TestContext, test } from "node:test";
-import { fileURLToPath } from "node:url";
 import { launchNode } from "../../support/process.ts";
 import { requires } from "../../support/requirements.ts";
 import { tempDir } from "../../support/temp-dir.ts";
@@ -11,7 +11,7 @@ import { startManagedMember, startOwnPkiMember } from "./deployment.ts";
 import { Meter, maxRoundBytes } from "./meter.ts";
 
 async function checkClient(t: TestContext, meter: Meter, setup: ClientSetup): Promise<void> {
-  const script = fileURLToPath(new URL("client-process.ts", import.meta.url));
+  const script = join(import.meta.dirname, "client-process.ts");
   await using client = launchNode([...meter.nodeFlags, script, JSON.stringify(setup)], { ipc: true });
   const receive = async () => {
     const message = await Promise.race([once(client.child, "message"), client.closed.then(() => undefined)]);

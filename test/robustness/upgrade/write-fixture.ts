@@ -1,14 +1,14 @@
 // Fills a member, saves a snapshot, kills the member with entries that are only in its WAL, and archives its files.
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
-import { mkdtempSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { readdirSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { type Client, type ClientOptions, connect } from "../../../sdk/index.ts";
 import { filesIn } from "../../../server/lib/data-files.ts";
 import { freeUrls } from "../../support/members.ts";
 import { quorateProgram, repositoryRoot } from "../../support/paths.ts";
 import { mustRun } from "../../support/process.ts";
+import { scopedTempDir } from "../../support/temp-dir.ts";
 import { waitFor } from "../../support/wait.ts";
 import { cleanEnvironment, longTimeouts } from "../../tools/cli/run-program.ts";
 import {
@@ -48,22 +48,19 @@ const minLeaseTtlMs = 3600_000;
 
 /** @param hostName That of this machine, which must not be in any file. */
 export async function writeFixture(archive: string, hostName: string, build = thisBuild): Promise<void> {
-  const dir = mkdtempSync(join(tmpdir(), "quorate-fixture-"));
-  try {
-    const { hasManagedCertificates } = build;
-    const member = { ...(await freeUrls(hasManagedCertificates ? "https" : "http")), dir, hasManagedCertificates };
-    writeFileSync(join(dir, "manifest.json"), JSON.stringify(await fill(member, build), undefined, 2));
-    // The files of the directory lock name the machine.
-    for (const { name } of filesIn("member").filter(({ place }) => place === "locked"))
-      rmSync(join(dir, "data", "member", name), { recursive: true, force: true });
-    rmSync(join(dir, "home"), { recursive: true, force: true });
-    checkFiles(dir, hostName);
-    execFileSync("tar", ["-czf", archive, "--owner=0", "--group=0", "--numeric-owner", ...readdirSync(dir)], {
-      cwd: dir,
-    });
-  } finally {
-    rmSync(dir, { recursive: true, force: true });
-  }
+  using scratch = scopedTempDir();
+  const dir = scratch.path;
+  const { hasManagedCertificates } = build;
+  const member = { ...(await freeUrls(hasManagedCertificates ? "https" : "http")), dir, hasManagedCertificates };
+  writeFileSync(join(dir, "manifest.json"), JSON.stringify(await fill(member, build), undefined, 2));
+  // The files of the directory lock name the machine.
+  for (const { name } of filesIn("member").filter(({ place }) => place === "locked"))
+    rmSync(join(dir, "data", "member", name), { recursive: true, force: true });
+  rmSync(join(dir, "home"), { recursive: true, force: true });
+  checkFiles(dir, hostName);
+  execFileSync("tar", ["-czf", archive, "--owner=0", "--group=0", "--numeric-owner", ...readdirSync(dir)], {
+    cwd: dir,
+  });
 }
 
 async function fill(member: FixtureMember, build: FixtureBuild): Promise<Manifest> {

@@ -3,8 +3,7 @@
 //
 //     npm run tool -- snapshots [keys]
 import assert from "node:assert/strict";
-import { mkdtempSync, readFileSync, rmSync, statSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { readFileSync, statSync } from "node:fs";
 import { join } from "node:path";
 import { createHistogram, type Histogram } from "node:perf_hooks";
 import type { Clock } from "../../../lib/time/clock.ts";
@@ -15,6 +14,7 @@ import { digestOf } from "../../../server/backup/snapshot-file.ts";
 import { ProgressBar } from "../../../tools/cli/client/progress-bar.ts";
 import { quorateProgram } from "../../support/paths.ts";
 import { quorateTarget, type ServerUnderTest } from "../../support/server-under-test.ts";
+import { scopedTempDir } from "../../support/temp-dir.ts";
 import { sleep } from "../../support/wait.ts";
 import { fileOf, writtenFile } from "./bbolt/memory-file.ts";
 import { assertSame, bothSides, requiresBothSides, run, save, startFrom } from "./move.ts";
@@ -163,44 +163,41 @@ async function saveUnderWrites({ name, server, client, saver }: FullServer, path
 
 async function main(keys: number): Promise<void> {
   console.log(`${await flipEveryBit()} flipped bits, all rejected`);
-  const dir = mkdtempSync(join(tmpdir(), "quorate-snapshots-"));
+  using scratch = scopedTempDir();
+  const dir = scratch.path;
   await using server = await quorateTarget().start();
   await using client = await connect(server.endpoint);
-  try {
-    await fill(client, keys, new ProgressBar("filling"));
-    const path = join(dir, "snapshot");
-    const own = { name: "quorate", server, client, saver: [process.execPath, quorateProgram] };
-    const { before, most } = await saveUnderWrites(own, path);
-    if (keys <= 1_000_000) assert(most.own - before.own <= maxMemoryBytes, "more memory than a snapshot may take");
+  await fill(client, keys, new ProgressBar("filling"));
+  const path = join(dir, "snapshot");
+  const own = { name: "quorate", server, client, saver: [process.execPath, quorateProgram] };
+  const { before, most } = await saveUnderWrites(own, path);
+  if (keys <= 1_000_000) assert(most.own - before.own <= maxMemoryBytes, "more memory than a snapshot may take");
 
-    if (requiresBothSides.skip) {
-      console.log(`skipped the migration: it ${requiresBothSides.skip}`);
-      return;
-    }
-    const sides = bothSides();
-    const { header } = await client.kv.put("last", "x");
-    await save(sides.etcd, server, path);
-    await using etcd = await startFrom(sides.etcd, path, dir);
-    await using there = await connect(etcd.endpoint);
-    await assertSame(client, there, header.revision);
-    console.log("etcd started from it with the same keys and history");
-
-    await save(sides.quorate, etcd, path);
-    let restoreMemory = (): Memory => ({ own: 0, files: 0 });
-    const restoreStartMs = performance.now();
-    await using back = await startFrom(sides.quorate, path, dir, (restorePid) => {
-      restoreMemory = watchMemory(restorePid);
-    });
-    const restoreSeconds = ((performance.now() - restoreStartMs) / 1000).toFixed(1);
-    await using again = await connect(back.endpoint);
-    await assertSame(client, again, header.revision);
-    console.log(
-      `and a member from etcd's, in ${restoreSeconds} s; restoring took ${mebibytes(restoreMemory().own)} in all`,
-    );
-    await saveUnderWrites({ name: "etcd", server: etcd, client: there, saver: sides.etcd.save }, `${path}-etcd`);
-  } finally {
-    rmSync(dir, { recursive: true, force: true });
+  if (requiresBothSides.skip) {
+    console.log(`skipped the migration: it ${requiresBothSides.skip}`);
+    return;
   }
+  const sides = bothSides();
+  const { header } = await client.kv.put("last", "x");
+  await save(sides.etcd, server, path);
+  await using etcd = await startFrom(sides.etcd, path, dir);
+  await using there = await connect(etcd.endpoint);
+  await assertSame(client, there, header.revision);
+  console.log("etcd started from it with the same keys and history");
+
+  await save(sides.quorate, etcd, path);
+  let restoreMemory = (): Memory => ({ own: 0, files: 0 });
+  const restoreStartMs = performance.now();
+  await using back = await startFrom(sides.quorate, path, dir, (restorePid) => {
+    restoreMemory = watchMemory(restorePid);
+  });
+  const restoreSeconds = ((performance.now() - restoreStartMs) / 1000).toFixed(1);
+  await using again = await connect(back.endpoint);
+  await assertSame(client, again, header.revision);
+  console.log(
+    `and a member from etcd's, in ${restoreSeconds} s; restoring took ${mebibytes(restoreMemory().own)} in all`,
+  );
+  await saveUnderWrites({ name: "etcd", server: etcd, client: there, saver: sides.etcd.save }, `${path}-etcd`);
 }
 
 await main(Number(process.argv[2] ?? 1_000_000));

@@ -1,8 +1,5 @@
 // A broken invariant stops the member, even where a catch block handles the error as an ordinary failure.
 import assert from "node:assert/strict";
-import { mkdtempSync, rmSync } from "node:fs";
-import { tmpdir } from "node:os";
-import { join } from "node:path";
 import { test } from "node:test";
 import { assert as assertInvariant, InvariantError } from "../../../lib/assert.ts";
 import { silentLogger } from "../../../lib/log/logger.ts";
@@ -10,6 +7,7 @@ import { systemEnv } from "../../../server/lifecycle/system-env.ts";
 import { type OpenMember, startMemberOn } from "../../../server/server.ts";
 import { memberConfigOf } from "../../../server/testing/member-config.ts";
 import { WireClient } from "../../compat/conformance/wire-client.ts";
+import { tempDir } from "../../support/temp-dir.ts";
 
 const broken = (): never => {
   assertInvariant(false, "one is not two");
@@ -38,8 +36,7 @@ const cases: { readonly [name: string]: (member: OpenMember, wire: WireClient) =
 
 for (const [name, provoke] of Object.entries(cases)) {
   test(`a broken invariant in ${name} stops the member`, async (t) => {
-    const dataDir = mkdtempSync(join(tmpdir(), "quorate-invariant-"));
-    t.after(() => rmSync(dataDir, { recursive: true, force: true }));
+    const dataDir = tempDir(t);
     const failures: unknown[] = [];
     const config = { ...memberConfigOf("http://127.0.0.1:0", {}), dataDir };
     await using member = await startMemberOn(systemEnv, config, {

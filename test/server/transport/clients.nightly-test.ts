@@ -1,13 +1,13 @@
 // Tests third-party clients: etcdctl, grpc-js, etcd3, curl, h2load and h2spec. Missing programs are skipped.
 import assert from "node:assert/strict";
-import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { Client, credentials, Metadata, status } from "@grpc/grpc-js";
 import { Etcd3 } from "etcd3";
 import { launch, mustRun } from "../../support/process.ts";
 import { programPath, requires } from "../../support/requirements.ts";
+import { scopedTempDir } from "../../support/temp-dir.ts";
 import { waitFor } from "../../support/wait.ts";
 import { checkMember } from "./h2spec/check-member.ts";
 import { TestPki } from "./support/certificates.ts";
@@ -142,24 +142,20 @@ test("clients: curl over HTTP/1.1 and HTTP/2", requires("curl"), async () => {
 });
 
 test("clients: h2load, with many connections and streams", requires("h2load"), async () => {
-  const folder = mkdtempSync(join(tmpdir(), "quorate-h2load-"));
-  try {
-    const body = join(folder, "request.bin");
-    writeFileSync(body, grpcMessage(Buffer.from('{"text":"load"}')));
-    await using open = await createTestMux();
-    const { url } = await open.listen("http://127.0.0.1:0");
-    for (const [connections, streams] of [
-      [1, 1],
-      [20, 30],
-      [200, 1],
-    ] as const) {
-      const headers = ["-H", "content-type: application/grpc", "-H", "te: trailers"];
-      const shape = ["-n", "4000", "-c", String(connections), "-m", String(streams)];
-      const { stdout } = await mustRun("h2load", [...shape, "-d", body, ...headers, `${url}/test.Echo/Unary`]);
-      assert.match(stdout, /4000 succeeded, 0 failed, 0 errored/);
-    }
-  } finally {
-    rmSync(folder, { recursive: true, force: true });
+  using folder = scopedTempDir();
+  const body = join(folder.path, "request.bin");
+  writeFileSync(body, grpcMessage(Buffer.from('{"text":"load"}')));
+  await using open = await createTestMux();
+  const { url } = await open.listen("http://127.0.0.1:0");
+  for (const [connections, streams] of [
+    [1, 1],
+    [20, 30],
+    [200, 1],
+  ] as const) {
+    const headers = ["-H", "content-type: application/grpc", "-H", "te: trailers"];
+    const shape = ["-n", "4000", "-c", String(connections), "-m", String(streams)];
+    const { stdout } = await mustRun("h2load", [...shape, "-d", body, ...headers, `${url}/test.Echo/Unary`]);
+    assert.match(stdout, /4000 succeeded, 0 failed, 0 errored/);
   }
 });
 

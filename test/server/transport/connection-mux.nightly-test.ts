@@ -2,10 +2,9 @@
 import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
 import { once } from "node:events";
-import { mkdtempSync, rmSync, statSync } from "node:fs";
+import { statSync } from "node:fs";
 import { connect as connectHttp2 } from "node:http2";
 import { connect, createServer } from "node:net";
-import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { text } from "node:stream/consumers";
 import { test } from "node:test";
@@ -15,6 +14,7 @@ import { CallAborted } from "../../../server/transport/grpc/grpc-status.ts";
 import { GrpcServer } from "../../../server/transport/grpc-server.ts";
 import type { HttpHandler, HttpRequest } from "../../../server/transport/http/http-handler.ts";
 import { parseListenUrl } from "../../../server/transport/listen-url.ts";
+import { scopedTempDir } from "../../support/temp-dir.ts";
 import { sleep, waitFor } from "../../support/wait.ts";
 import { TestPki } from "./support/certificates.ts";
 import { BareSocket, http1, http2, http2On } from "./support/clients.ts";
@@ -266,26 +266,22 @@ test("HTTP/1.1: connections support keep-alive", async () => {
 });
 
 test("a stale Unix socket file is replaced, but one in use is not", async () => {
-  const folder = mkdtempSync(join(tmpdir(), "quorate-unix-"));
-  try {
-    const path = join(folder, "member.sock");
-    const left = createServer().listen(path);
-    await new Promise((resolve) => left.once("listening", resolve));
-    await using open = await createTestMux();
-    await assert.rejects(open.listen(`unix://${path}`), /EADDRINUSE/);
-    await new Promise((resolve) => left.close(resolve));
-    // Leave a stale socket file, as a killed process does.
-    const script = `require("node:net").createServer().listen(${JSON.stringify(path)}, () => process.kill(process.pid, "SIGKILL"))`;
-    spawnSync(process.execPath, ["-e", script]);
-    assert(statSync(path).isSocket());
-    assert.equal((await open.listen(`unix://${path}`)).port, undefined);
-    const session = connectHttp2("http://unix", { createConnection: () => connect(path) });
-    assert.equal((await http2On(session, "/page")).body, "a page\n");
-    session.close();
-    assert.equal((await http1("http://unix/page", {}, { socketPath: path } as object)).body, "a page\n");
-  } finally {
-    rmSync(folder, { recursive: true, force: true });
-  }
+  using folder = scopedTempDir();
+  const path = join(folder.path, "member.sock");
+  const left = createServer().listen(path);
+  await new Promise((resolve) => left.once("listening", resolve));
+  await using open = await createTestMux();
+  await assert.rejects(open.listen(`unix://${path}`), /EADDRINUSE/);
+  await new Promise((resolve) => left.close(resolve));
+  // Leave a stale socket file, as a killed process does.
+  const script = `require("node:net").createServer().listen(${JSON.stringify(path)}, () => process.kill(process.pid, "SIGKILL"))`;
+  spawnSync(process.execPath, ["-e", script]);
+  assert(statSync(path).isSocket());
+  assert.equal((await open.listen(`unix://${path}`)).port, undefined);
+  const session = connectHttp2("http://unix", { createConnection: () => connect(path) });
+  assert.equal((await http2On(session, "/page")).body, "a page\n");
+  session.close();
+  assert.equal((await http1("http://unix/page", {}, { socketPath: path } as object)).body, "a page\n");
 });
 
 test("connections above the limit are closed until others end", async () => {

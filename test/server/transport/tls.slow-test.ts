@@ -1,9 +1,8 @@
 // Tests TLS listeners: client verification, certificate reloading and handshake limits.
 import assert from "node:assert/strict";
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { readFileSync, writeFileSync } from "node:fs";
 import { connect as connectHttp2 } from "node:http2";
 import { connect } from "node:net";
-import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
 import { type ConnectionOptions, connect as connectTls, type TLSSocket } from "node:tls";
@@ -13,6 +12,7 @@ import { systemClock } from "../../../lib/time/system-clock.ts";
 import { HandshakeLimiter } from "../../../server/transport/tls/handshake-limiter.ts";
 import { loadOrCreateSelfSigned } from "../../../server/transport/tls/self-signed.ts";
 import { TlsContext, type TlsOptions } from "../../../server/transport/tls/tls-context.ts";
+import { scopedTempDir } from "../../support/temp-dir.ts";
 import { VirtualClock } from "../../support/virtual-clock.ts";
 import { waitFor } from "../../support/wait.ts";
 import { type CertificateFiles, TestPki } from "./support/certificates.ts";
@@ -147,39 +147,35 @@ test("tls: every listener and protocol applies the same rules to clients", async
     [{ ...base, minVersion: "TLS1.3" }, always],
     [{ ...base, maxVersion: "TLS1.2" }, always],
   ] as const;
-  const folder = mkdtempSync(join(tmpdir(), "quorate-unixs-"));
-  try {
-    for (const [number, [options, clients]] of matrix.entries()) {
-      await withTls(
-        options,
-        async (open, _server, ca) => {
-          const path = join(folder, `${number}.sock`);
-          const { port } = await open.listen("https://localhost:0");
-          await open.listen(`unixs://${path}`);
-          for (const [client, reason] of clients) {
-            const identity = client === undefined ? {} : { cert: client.certPem, key: client.keyPem };
-            for (const target of [{ port: port!, host: "127.0.0.1" }, { path }]) {
-              for (const protocol of ["h2", "http/1.1"]) {
-                open.logger.lines.length = 0;
-                const answer = await ask({ ...identity, ca, ...target, ALPNProtocols: [protocol] });
-                if (reason === undefined) assert.equal(answer, "200 a page");
-                else {
-                  assert.match(answer, reason, "it is told why");
-                  const line = await open.logger.until(
-                    ({ message }) => message === "rejected connection on client endpoint",
-                  );
-                  assert.match(String(line.fields["reason"]), reason);
-                  assert.equal(open.rejections.at(-1), "certificate");
-                }
+  using folder = scopedTempDir();
+  for (const [number, [options, clients]] of matrix.entries()) {
+    await withTls(
+      options,
+      async (open, _server, ca) => {
+        const path = join(folder.path, `${number}.sock`);
+        const { port } = await open.listen("https://localhost:0");
+        await open.listen(`unixs://${path}`);
+        for (const [client, reason] of clients) {
+          const identity = client === undefined ? {} : { cert: client.certPem, key: client.keyPem };
+          for (const target of [{ port: port!, host: "127.0.0.1" }, { path }]) {
+            for (const protocol of ["h2", "http/1.1"]) {
+              open.logger.lines.length = 0;
+              const answer = await ask({ ...identity, ca, ...target, ALPNProtocols: [protocol] });
+              if (reason === undefined) assert.equal(answer, "200 a page");
+              else {
+                assert.match(answer, reason, "it is told why");
+                const line = await open.logger.until(
+                  ({ message }) => message === "rejected connection on client endpoint",
+                );
+                assert.match(String(line.fields["reason"]), reason);
+                assert.equal(open.rejections.at(-1), "certificate");
               }
             }
           }
-        },
-        pki,
-      );
-    }
-  } finally {
-    rmSync(folder, { recursive: true, force: true });
+        }
+      },
+      pki,
+    );
   }
 });
 
@@ -397,19 +393,15 @@ test("tls: a burst of handshakes from one address is not cut short, but stalled 
 });
 
 test("tls: an auto-generated certificate can serve connections", async () => {
-  const folder = mkdtempSync(join(tmpdir(), "quorate-auto-tls-"));
-  try {
-    const files = await loadOrCreateSelfSigned(folder, {
-      hosts: ["localhost", "127.0.0.1"],
-      validYears: 1,
-      nowMs: Date.now(),
-    });
-    await using open = await createTestMux({ tlsOptions: files });
-    const { url } = await open.listen("https://127.0.0.1:0");
+  using folder = scopedTempDir();
+  const files = await loadOrCreateSelfSigned(folder.path, {
+    hosts: ["localhost", "127.0.0.1"],
+    validYears: 1,
+    nowMs: Date.now(),
+  });
+  await using open = await createTestMux({ tlsOptions: files });
+  const { url } = await open.listen("https://127.0.0.1:0");
 
-    assert.equal((await http2(`${url}/page`, {}, { ca: readFileSync(files.certFile) })).status, 200);
-    await assert.rejects(http2(`${url}/page`), /self-signed/);
-  } finally {
-    rmSync(folder, { recursive: true, force: true });
-  }
+  assert.equal((await http2(`${url}/page`, {}, { ca: readFileSync(files.certFile) })).status, 200);
+  await assert.rejects(http2(`${url}/page`), /self-signed/);
 });

@@ -1,6 +1,6 @@
 // The cases that every xDS client must pass. Each uses service names of its own.
 import assert from "node:assert/strict";
-import { fileURLToPath } from "node:url";
+import { join } from "node:path";
 import { launchNode, type TestProcess } from "../../../support/process.ts";
 import { sleep } from "../../../support/wait.ts";
 import { endpointsOf } from "../discovery-process.ts";
@@ -39,7 +39,7 @@ const duplicateAddress: Case = async (fixture) => {
 
 const rollingDeploy: Case = async (fixture) => {
   const traffic = new Traffic(fixture.client, "deploy");
-  const program = fileURLToPath(new URL("deployed-backend.ts", import.meta.url));
+  const program = join(import.meta.dirname, "deployed-backend.ts");
   const start = async (name: string): Promise<TestProcess> => {
     const endpoints = endpointsOf(fixture.members).join();
     const backend = launchNode([program, endpoints, fixture.protocol, "deploy", name, String(await freePort())]);

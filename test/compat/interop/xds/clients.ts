@@ -2,8 +2,8 @@
 import { existsSync, readFileSync } from "node:fs";
 import { Agent, get } from "node:http";
 import { createConnection } from "node:net";
+import { join } from "node:path";
 import { text } from "node:stream/consumers";
-import { fileURLToPath } from "node:url";
 import { status } from "@grpc/grpc-js";
 import { launch, mustRun, type TestProcess } from "../../../support/process.ts";
 import { startBackground } from "../background-program.ts";
@@ -68,7 +68,7 @@ export const grpcClient = ({ program, args }: Launch): Implementation => ({
 });
 
 export const nodeClient: Implementation = {
-  ...grpcClient({ program: process.execPath, args: [fileURLToPath(new URL("node-client.ts", import.meta.url))] }),
+  ...grpcClient({ program: process.execPath, args: [join(import.meta.dirname, "node-client.ts")] }),
   lacksTls: true,
 };
 

@@ -1,11 +1,12 @@
 // Runs an instance of the application as a child process, and records its reports.
-import { fileURLToPath } from "node:url";
+
+import { join } from "node:path";
 import { describeExit, launchNode, type TestProcess } from "../../../support/process.ts";
 import { waitFor } from "../../../support/wait.ts";
 import type { Command } from "./application.ts";
 import type { HistoryEvent, Recorder } from "./history.ts";
 
-const program = fileURLToPath(new URL("./application.ts", import.meta.url));
+const program = join(import.meta.dirname, "application.ts");
 const commandTimeoutMs = 120_000;
 
 export class Instance implements AsyncDisposable {

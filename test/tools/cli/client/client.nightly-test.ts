@@ -1,7 +1,6 @@
 // Client commands run as real processes: streams, binary data, signals, child commands and unreachable servers.
 import assert from "node:assert/strict";
-import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
 import { bytesCodec, type Client, connect } from "../../../../sdk/index.ts";
@@ -11,6 +10,7 @@ import { quorateProgram } from "../../../support/paths.ts";
 import { launch, type TestProcess } from "../../../support/process.ts";
 import { programPath, requires } from "../../../support/requirements.ts";
 import { quorateTarget, type ServerUnderTest, type Target, targets } from "../../../support/server-under-test.ts";
+import { tempDir } from "../../../support/temp-dir.ts";
 import { sleep, waitFor } from "../../../support/wait.ts";
 import { cleanEnvironment, longTimeouts, runProgram, runQuorate } from "../run-program.ts";
 
@@ -255,8 +255,7 @@ function defineTests(target: Target): void {
 }
 
 test("TLS flags apply to endpoints without a scheme, and certificates are verified", async (t) => {
-  const dir = mkdtempSync(join(tmpdir(), "quorate-test-cli-"));
-  t.after(() => rmSync(dir, { recursive: true }));
+  const dir = tempDir(t);
   const made = await createSelfSigned({ hosts: ["127.0.0.1"], validYears: 1, nowMs: Date.now() });
   const [certFile, keyFile] = [join(dir, "cert.pem"), join(dir, "key.pem")];
   writeFileSync(certFile, made.certificatePem);

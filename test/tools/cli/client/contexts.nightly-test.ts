@@ -1,7 +1,6 @@
 // Contexts: their commands, their precedence, and the variable that selects one for commands and applications.
 import assert from "node:assert/strict";
-import { mkdirSync, mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { mkdirSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
 import { clientOptionsFromEnv, connect } from "../../../../sdk/index.ts";
@@ -13,14 +12,14 @@ import { processIo } from "../../../../tools/cli/client/io.ts";
 import { freePorts } from "../../../support/free-ports.ts";
 import { quorateProgram } from "../../../support/paths.ts";
 import { launch } from "../../../support/process.ts";
+import { tempDir } from "../../../support/temp-dir.ts";
 import { cleanEnvironment, runInProcess, runQuorate } from "../run-program.ts";
 
 type Variables = { readonly [name: string]: string };
 
 /** Returns a user with an empty configuration directory. Command lines are split at spaces. */
 function createUser(t: TestContext) {
-  const dir = mkdtempSync(join(tmpdir(), "quorate-test-"));
-  t.after(() => rmSync(dir, { recursive: true, force: true }));
+  const dir = tempDir(t);
   const env = { XDG_CONFIG_HOME: dir };
   async function run(line: string, more: Variables = {}, input = "") {
     const { status, stdout, stderr } = await runInProcess(line.split(" "), { env: { ...env, ...more }, input });

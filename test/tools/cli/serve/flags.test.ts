@@ -1,8 +1,8 @@
 // Server flags: coverage of etcd's flags, value syntax, precedence of sources, and error reporting.
 
 import assert from "node:assert/strict";
-import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
-import { tmpdir, totalmem } from "node:os";
+import { writeFileSync } from "node:fs";
+import { totalmem } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
 import { parseDurationMs } from "../../../../lib/text/value-syntax.ts";
@@ -20,6 +20,7 @@ import {
 import { serveHelp } from "../../../../tools/cli/serve/help.ts";
 import { type Resolved, resolveConfig, type ServeConfig } from "../../../../tools/cli/serve/resolve-config.ts";
 import { formatProblems, type Problem } from "../../../../tools/cli/serve/setting.ts";
+import { scopedTempDir } from "../../../support/temp-dir.ts";
 import { etcdFlags, etcdGates, etcdIgnored } from "./etcd-flags.ts";
 
 const resolve = (args: readonly string[], environment: Environment = {}): Promise<Resolved> =>
@@ -39,14 +40,10 @@ async function problemsOf(args: readonly string[], environment: Environment = {}
 
 /** Runs `body` with a configuration file of this content. */
 async function withFile<T>(content: string, body: (path: string) => Promise<T>): Promise<T> {
-  const dir = mkdtempSync(join(tmpdir(), "quorate-test-cli-"));
-  try {
-    const path = join(dir, "etcd.conf.yml");
-    writeFileSync(path, content);
-    return await body(path);
-  } finally {
-    rmSync(dir, { recursive: true });
-  }
+  using dir = scopedTempDir();
+  const path = join(dir.path, "etcd.conf.yml");
+  writeFileSync(path, content);
+  return await body(path);
 }
 
 test("every etcd flag and feature gate is defined exactly once", () => {

@@ -5,18 +5,15 @@ import {
   closeSync,
   existsSync,
   mkdirSync,
-  mkdtempSync,
   openSync,
   readdirSync,
   readFileSync,
   readSync,
-  rmSync,
   statSync,
   writeFileSync,
   writeSync,
 } from "node:fs";
 import { createServer } from "node:net";
-import { tmpdir } from "node:os";
 import { delimiter, join } from "node:path";
 import { type TestContext, test } from "node:test";
 import { pathToFileURL } from "node:url";
@@ -33,12 +30,12 @@ import { freeUrls, memberFlags } from "../../../support/members.ts";
 import { quorateProgram, repositoryRoot, sourceProgram } from "../../../support/paths.ts";
 import { launchNode, type TestProcess } from "../../../support/process.ts";
 import { readyText } from "../../../support/server-under-test.ts";
+import { tempDir } from "../../../support/temp-dir.ts";
 import { waitFor } from "../../../support/wait.ts";
 import { cleanEnvironment, type ProcessResult, runProgram, runQuorate } from "../run-program.ts";
 
 function scratch(t: TestContext): string {
-  const dir = mkdtempSync(join(tmpdir(), "quorate-test-cli-"));
-  t.after(() => rmSync(dir, { recursive: true, force: true }));
+  const dir = tempDir(t);
   return dir;
 }
 
