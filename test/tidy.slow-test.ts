@@ -546,7 +546,7 @@ test("a test that lacks a program is skipped, and not omitted", () => {
 test("tests draw from a fixed seed", () => {
   // Benchmarks and command-line programs may draw, and mutants contain source text. Concurrent files need different ports.
   const mayDraw =
-    /^test\/bench\/|(main|chaos\/chaos|mutation\/recipes|tidy\.test|support\/(seed|fast-check|free-ports))\.ts$/;
+    /^test\/bench\/|(main|chaos\/chaos|mutation\/recipes|tidy\.slow-test|support\/(seed|fast-check|free-ports))\.ts$/;
   const draws = /Math\.random|\brandomInt\b|"fast-check"/;
   const found = sources.filter(
     (file) => file.startsWith("test/") && !mayDraw.test(file) && draws.test(textOf.get(file) ?? ""),

@@ -1,4 +1,4 @@
-// The etcdctl commands that etcdctl.test.ts runs, in order, on a fresh server.
+// The etcdctl commands that etcdctl.nightly-test.ts runs, in order, on a fresh server.
 
 export interface Command {
   readonly args: readonly string[];

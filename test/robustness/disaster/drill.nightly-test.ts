@@ -1,4 +1,4 @@
-// The disaster drill on one member, and the mutants that its checker must catch. s3-drill.test.ts has the full cluster.
+// The disaster drill on one member, and the mutants that its checker must catch. s3-drill.nightly-test.ts has the full cluster.
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { iterations } from "../../support/iterations.ts";

@@ -1,4 +1,4 @@
-// Mutants of the rules for importing records. Each names the test in import-records.test.ts that kills it.
+// Mutants of the rules for importing records. Each names the test in import-records.nightly-test.ts that kills it.
 import type { Mutant } from "./mutant.ts";
 
 export const importMutants: readonly (Mutant & { readonly killedBy: string })[] = [

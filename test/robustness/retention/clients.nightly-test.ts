@@ -1,4 +1,4 @@
-// Like member.test.ts, for the SDK.
+// Like member.nightly-test.ts, for the SDK.
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { join } from "node:path";

@@ -1,4 +1,4 @@
-// Like member.test.ts, for the registry server.
+// Like member.nightly-test.ts, for the registry server.
 import { test } from "node:test";
 import { requires } from "../../support/requirements.ts";
 import { tempDir } from "../../support/temp-dir.ts";

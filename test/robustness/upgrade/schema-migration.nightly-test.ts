@@ -1,4 +1,4 @@
-// The migration from storage schema 1. schema-migration.stress-test.ts makes each of its file system calls fail.
+// The migration from storage schema 1. schema-migration-stress.nightly-test.ts makes each of its file system calls fail.
 import assert from "node:assert/strict";
 import { linkSync, mkdirSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";

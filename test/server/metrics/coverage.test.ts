@@ -20,8 +20,8 @@ const constants: { readonly [metric: string]: string } = {
   quorate_build_info: "identifies the build in its labels",
   etcd_server_id: "identifies the member in a label",
   quorate_supported_feature_version: "is a property of the build",
-  quorate_max_feature_version: "needs a build with two feature versions; see feature-versions.stress-test.ts",
-  quorate_cluster_feature_version: "needs a build with two feature versions; see feature-versions.stress-test.ts",
+  quorate_max_feature_version: "needs a build with two feature versions; see feature-versions.nightly-test.ts",
+  quorate_cluster_feature_version: "needs a build with two feature versions; see feature-versions.nightly-test.ts",
   quorate_storage_schema_version: "is a property of the build, which converts older data directories at startup",
   os_fd_limit: "is fixed when the process starts",
 };

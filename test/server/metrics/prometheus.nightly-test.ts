@@ -63,7 +63,7 @@ test("Prometheus finds every series of the rules and the dashboard, and alerts w
   };
   const instances = members.map(({ endpoint }) => new URL(endpoint).host);
 
-  // The waiting periods are dropped here. alerts.test.ts covers them.
+  // The waiting periods are dropped here. alerts.nightly-test.ts covers them.
   const immediate = rules.map(({ for: _, ...rule }) => rule);
   writeFileSync(join(dir, "rules.yml"), JSON.stringify({ groups: [{ name: "quorate", rules: immediate }] }));
   const config = {
@@ -124,7 +124,7 @@ test("Prometheus finds every series of the rules and the dashboard, and alerts w
     const variables = dashboard.templating.list.flatMap(
       ({ query }) => /^label_values\((.*), \w+\)$/.exec(query)?.[1] ?? [],
     );
-    // This cluster has its own PKI, so it renews no certificate. pki/applications.test.ts covers that rule's series.
+    // This cluster has its own PKI, so it renews no certificate. pki/applications.nightly-test.ts covers that rule's series.
     const applicable = rules.filter(({ alert }) => alert !== "QuorateOriginalCertificateExpiring");
     const selectors = [...applicable.map(({ expr }) => expr), ...panels].flatMap(selectorsOf);
     let empty = [...new Set([...selectors, ...variables.map(expand), ...panels])];

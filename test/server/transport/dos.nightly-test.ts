@@ -1,4 +1,4 @@
-// A short DoS test. Use dos/main.js for longer ones. hostile.test.ts tests each attack separately.
+// A short DoS test. Use dos/main.js for longer ones. hostile.nightly-test.ts tests each attack separately.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { runDos } from "./dos/run.ts";
