@@ -19,7 +19,7 @@ export interface SystemLoggerOptions {
 }
 
 /** Creates a logger. `caller` is the source reported in entries; `child` overrides it. */
-export function createSystemLogger(options: SystemLoggerOptions, caller = "quorate"): StructuredLogger {
+export function createSystemLogger(options: SystemLoggerOptions, caller: string): StructuredLogger {
   const { format, write } = options;
   const toLine = formats[format];
   // Only --audit-log may turn the audit log off. A terminal keeps no record, so the level applies there.

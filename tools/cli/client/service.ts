@@ -32,13 +32,16 @@ export async function runService(
 ): Promise<void> {
   const isTerminal = (io.errors as Partial<NodeJS.WriteStream>).isTTY === true;
   const logLevel = new MutableLogLevel(level);
-  const logger = createSystemLogger({
-    get level() {
-      return logLevel.level;
+  const logger = createSystemLogger(
+    {
+      get level() {
+        return logLevel.level;
+      },
+      format: isTerminal ? "friendly" : "json",
+      write: (line) => void io.errors.write(line),
     },
-    format: isTerminal ? "friendly" : "json",
-    write: (line) => void io.errors.write(line),
-  });
+    "quorate",
+  );
   const own = logger.child("cli/service");
   // A signal to a member's unit or process group reaches its sidecars too.
   switchLevelOnSignal(logLevel, own);

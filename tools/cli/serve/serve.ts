@@ -69,13 +69,16 @@ async function runMember(config: ServeConfig): Promise<number | undefined> {
   }
   const format = chooseFormat(config.log, process.stderr.isTTY === true);
   const logLevel = new MutableLogLevel(minLevel(config.log, format));
-  const logger = createSystemLogger({
-    get level() {
-      return logLevel.level;
+  const logger = createSystemLogger(
+    {
+      get level() {
+        return logLevel.level;
+      },
+      format,
+      write,
     },
-    format,
-    write,
-  });
+    "quorate",
+  );
   const own = logger.child("cli/serve");
   switchLevelOnSignal(logLevel, own);
   reopenLogsOnSignal((message) => own.log("info", message));

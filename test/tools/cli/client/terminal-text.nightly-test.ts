@@ -88,7 +88,7 @@ test("a log entry is one line without control characters, in every format", () =
   const text = `${escapes}\nforged`;
   for (const format of ["json", "console", "friendly"] as const) {
     const lines: string[] = [];
-    const logger = createSystemLogger({ level: "info", format, write: (line) => lines.push(line) });
+    const logger = createSystemLogger({ level: "info", format, write: (line) => lines.push(line) }, "quorate");
     logger.log("warn", text, { user: text, error: new Error(text), nested: { [text]: [text] } });
     const [line = ""] = lines;
     assert.doesNotMatch(line, acting, format);

@@ -418,7 +418,7 @@ test("a terminal gets next steps, and other outputs get JSON", () => {
 test("human-readable logs omit timestamps, and structured logs include error causes", () => {
   const lines: string[] = [];
   const make = (format: "json" | "console" | "friendly") =>
-    createSystemLogger({ level: "info", format, write: (line) => lines.push(line) }).child("a/b");
+    createSystemLogger({ level: "info", format, write: (line) => lines.push(line) }, "quorate").child("a/b");
   const error = new Error("outer", { cause: new Error("inner") });
   make("friendly").log("warn", "careful", { what: "x", user: undefined, error });
   assert.equal(lines.pop(), "warn: careful what=x error=outer\n");
@@ -433,7 +433,7 @@ test("human-readable logs omit timestamps, and structured logs include error cau
 test("the log level does not drop audit events, except on a terminal", () => {
   for (const format of ["json", "console", "friendly"] as const) {
     const lines: string[] = [];
-    const serverLog = createSystemLogger({ level: "fatal", format, write: (line) => lines.push(line) });
+    const serverLog = createSystemLogger({ level: "fatal", format, write: (line) => lines.push(line) }, "quorate");
     const audit = openAudit({ name: "a", slowCallMs: 300 }, serverLog, systemClock, noMetrics);
     audit.logger.log("info", "saved backup", { audit: "backup.save" });
     audit.close();
