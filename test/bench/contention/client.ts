@@ -23,7 +23,7 @@ const value = "v".repeat(100);
 
 const openers: { readonly [Kind in Library["kind"]]: (endpoint: string) => Promise<Store> } = {
   async sdk(endpoints) {
-    const { connect, Mutex } = (await importFile("index.mjs")) as typeof Quorate;
+    const { connect, Mutex } = (await importFile("index.js")) as typeof Quorate;
     const client = await connect({ endpoints });
     return {
       get: async (key) => (await client.kv.get(key))?.value,

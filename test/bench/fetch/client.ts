@@ -24,7 +24,7 @@ export interface Usage {
 const job = JSON.parse(process.argv[2]!) as Job;
 
 async function sendingByName(): Promise<() => Promise<unknown>> {
-  const entry = pathToFileURL(resolve(job.checkout, "dist/quorate-client/index.mjs"));
+  const entry = pathToFileURL(resolve(job.checkout, "dist/quorate-client/index.js"));
   const { connect, Registry } = (await import(entry.href)) as typeof Quorate;
   const registry = new Registry(await connect({ endpoints: job.endpoint, connectTimeout: "60s" }));
   const send =

@@ -22,7 +22,7 @@ interface Store {
 
 const job = JSON.parse(process.argv[2]!) as Job;
 const ca = job.caFile === undefined ? undefined : readFileSync(job.caFile);
-const entry = join(job.checkout, "dist/quorate-client/index.mjs");
+const entry = join(job.checkout, "dist/quorate-client/index.js");
 
 /** Creates spans, but exports none. It must run before grpc-js is loaded. */
 async function startTracing(): Promise<void> {

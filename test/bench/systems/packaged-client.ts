@@ -6,4 +6,4 @@ export type PackagedClient = typeof Everything;
 
 /** Imports the package `quorate-client` of a built checkout. */
 export const importClient = (checkout: string): Promise<PackagedClient> =>
-  import(pathToFileURL(join(checkout, "dist/quorate-client/index.mjs")).href);
+  import(pathToFileURL(join(checkout, "dist/quorate-client/index.js")).href);

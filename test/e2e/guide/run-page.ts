@@ -15,7 +15,7 @@ import { Terminal } from "./terminal.ts";
 export interface PageContext {
   /** Replaces `http://127.0.0.1:2379` in the page. */
   readonly endpoint: string;
-  /** Directory of the compiled `ts` blocks. */
+  /** Directory of the `ts` blocks, as sources and compiled. */
   readonly programs: string;
   /** Working directory, private to this page. */
   readonly dir: string;
@@ -24,7 +24,7 @@ export interface PageContext {
 /** Ports of the page's example services. They may be in use, so they are replaced with free ports. */
 const pagePorts = /\b8[0-9]{3}\b/g;
 /** Commands to skip: the test provides the package and the server, and starts the programs itself. */
-const skippedCommands = /^(npm .*|npx tsx .*|npx quorate)\n/gm;
+const skippedCommands = /^(npm .*|npx quorate)\n/gm;
 /** Code that may run until it is stopped. */
 const longRunning =
   /--watch|quorate registry serve|for await|for \(;;\)|\.listen\(|\.ref\(\)|const \w+ = startShards\(/;
@@ -77,10 +77,11 @@ export async function runPage(page: Page, context: PageContext): Promise<readonl
       const commands = local(block.code.replace(skippedCommands, ""));
       return new Terminal(output, "sh", ["-ec", commands], environment, context.dir);
     }
-    const compiled = sourceName(page, block).replace(/ts$/, "js");
-    // Write it next to the compiled file, where the package name resolves.
-    const program = join(context.programs, `${basename(context.dir)}-${compiled}`);
-    writeFileSync(program, local(readFileSync(join(context.programs, compiled), "utf8")));
+    // As the guide says, Node.js runs the source unless it has decorators.
+    const file = sourceName(page, block).replace(/ts$/, /^\s*@\w/m.test(block.code) ? "js" : "ts");
+    // Write it next to the original, where the package name resolves.
+    const program = join(context.programs, `${basename(context.dir)}-${file}`);
+    writeFileSync(program, local(readFileSync(join(context.programs, file), "utf8")));
     return new Terminal(output, process.execPath, [program], environment, context.dir);
   };
   /** Newest first, since expected output usually belongs to the latest program. */

@@ -79,7 +79,7 @@ function installClient(project: string): string {
   mkdirSync(client, { recursive: true });
   cpSync(clientPackageDir, client, { recursive: true });
   symlinkSync(join(repositoryRoot, "node_modules"), join(client, "node_modules"));
-  return pathToFileURL(join(client, "index.mjs")).href;
+  return pathToFileURL(join(client, "index.js")).href;
 }
 
 for (const [runtime, [program, ...args]] of Object.entries(runtimes)) {

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
-import { repositoryRoot } from "../../support/paths.ts";
+import { distDir } from "../../support/built.ts";
 
 const maxExports = 250;
 
@@ -11,12 +11,12 @@ const declarationFiles = {
   "quorate-client": "quorate-client/index.d.ts",
   "quorate-client/nestjs": "quorate-client/nestjs.d.ts",
   "quorate-client/fastify": "quorate-client/fastify.d.ts",
-  "quorate/testing": "types/testing.d.ts",
-  "quorate/server": "types/server.d.ts",
+  "quorate/testing": "server/testing.d.ts",
+  "quorate/server": "server/index.d.ts",
 };
 
 const entryPoints = Object.entries(declarationFiles).map(([name, file]) => {
-  const text = readFileSync(join(repositoryRoot, "dist", file), "utf8");
+  const text = readFileSync(join(distDir, file), "utf8");
   const exportedName = /^export (?:declare (?:abstract )?\w+|type \{) (\w+)/gm;
   const exports = new Set([...text.matchAll(exportedName)].map(([, exported]) => exported));
   return { name, text, exports: [...exports] };

@@ -1,17 +1,18 @@
 // The program's bundle.
 import assert from "node:assert/strict";
-import { cpSync, readdirSync, readFileSync, realpathSync, writeFileSync } from "node:fs";
+import { cpSync, globSync, readdirSync, readFileSync, realpathSync, writeFileSync } from "node:fs";
 import { isBuiltin } from "node:module";
-import { dirname, join, relative } from "node:path";
+import { dirname, join } from "node:path";
 import { type TestContext, test } from "node:test";
-import { pathToFileURL } from "node:url";
+import { bundleScripts } from "../../../scripts/build-program.ts";
 import { startTestServer } from "../../../server/testing/index.ts";
+import { distDir } from "../../support/built.ts";
 import { repositoryRoot } from "../../support/paths.ts";
 import { mustRun, run } from "../../support/process.ts";
 import { tempDir } from "../../support/temp-dir.ts";
 import { longTimeouts } from "../../tools/cli/run-program.ts";
 
-const binDir = join(repositoryRoot, "dist", "bin");
+const binDir = join(distDir, "bin");
 const packed = readFileSync(join(binDir, "chunks.js"));
 const indexEnd = packed.indexOf("\n") + 1;
 const index: { [name: string]: [number, number] } = JSON.parse(packed.toString("utf8", packed.indexOf("{"), indexEnd));
@@ -23,18 +24,16 @@ function sourceOf(name: string): string {
 }
 
 test("a command that never finishes does not exit with status 0", async (t) => {
-  const program = join(tempDir(t), "main.mjs");
+  const program = join(tempDir(t), "main.ts");
   cpSync(join(repositoryRoot, "tools/cli/main.ts"), program);
   writeFileSync(join(dirname(program), "package.json"), '{ "type": "module" }');
-  writeFileSync(join(dirname(program), "dispatch.js"), "export const dispatch = () => new Promise(() => {});");
+  writeFileSync(join(dirname(program), "dispatch.ts"), "export const dispatch = () => new Promise(() => {});");
   assert.equal((await run(process.execPath, [program, "get"])).status, 13);
 });
 
-test("the bundle requires no ES module, which a flag of Node.js can forbid", async () => {
-  const required = scripts
-    .map(sourceOf)
-    .join("")
-    .matchAll(/\b(?:__)?require\("([^".][^"]*)"\)/g);
+test("the bundles require no ES module, which Jest and a flag of Node.js forbid", async () => {
+  const library = globSync(join(distDir, "server", "*.js")).map((file) => readFileSync(file, "utf8"));
+  const required = [...scripts.map(sourceOf), ...library].join("").matchAll(/\b(?:__)?require\("([^".][^"]*)"\)/g);
   const packages = new Set([...required].map(([, name = ""]) => name).filter((name) => !isBuiltin(name)));
   assert(packages.has("lmdb"));
   // An optional peer of the proxy agents, for a kind of authentication that we do not enable. It is not installed.
@@ -58,7 +57,6 @@ test("every chunk loads", async (t) => {
 });
 
 test("a chunk sees changes to a variable of another, and the named exports of a CommonJS module", async (t) => {
-  const { bundle } = await import(pathToFileURL(join(repositoryRoot, "scripts", "build-program.mjs")).href);
   const [input, output] = [tempDir(t), tempDir(t)];
   const sources = {
     "counter.js": "export let count = 0; export const add = (step) => count += step;",
@@ -68,8 +66,8 @@ test("a chunk sees changes to a variable of another, and the named exports of a 
       ([counter, { read }, { step }]) => console.log([counter.add(step), counter.count, read()].join()));`,
   };
   for (const [name, source] of Object.entries(sources)) writeFileSync(join(input, name), source);
-  const built = await bundle(relative(repositoryRoot, join(input, "main.js")), () => false, { splitting: true });
-  for (const [name, script] of Object.entries<string>(built.scripts)) writeFileSync(join(output, name), script);
+  const built = await bundleScripts(join(input, "main.js"), () => false, { splitting: true });
+  for (const [name, script] of Object.entries(built.scripts)) writeFileSync(join(output, name), script);
   assert.equal((await mustRun(process.execPath, [join(output, "main.js")])).stdout.trim(), "2,2,2");
 });
 
@@ -91,8 +89,7 @@ async function cachedBy(t: TestContext, command: string, endpoint = "") {
 
 test("common commands load neither the server nor the recipes, and little else", async (t) => {
   await using server = await startTestServer();
-  const serverCode =
-    /^dist\/(recipes|server\/(server\.js|core|services|transport|peers|member|backup))|prom-client|x509/;
+  const serverCode = /^(recipes|server\/(server\.ts|core|services|transport|peers|member|backup))|prom-client|x509/;
   const maxKilobytes = {
     "put a b": 1900,
     "get a": 1900,
@@ -103,7 +100,7 @@ test("common commands load neither the server nor the recipes, and little else",
   for (const [command, max] of Object.entries(maxKilobytes)) {
     const { bytes, modules } = await cachedBy(t, command, server.endpoint);
     assert(
-      modules.some((name) => name === "dist/tools/cli/client/run.js"),
+      modules.some((name) => name === "tools/cli/client/run.ts"),
       command,
     );
     assert.deepEqual(

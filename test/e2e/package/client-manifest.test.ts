@@ -1,7 +1,7 @@
 // The client's manifest must declare what the tests install, which the root manifest and projects.ts decide.
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
-import { join } from "node:path";
+import { basename, join } from "node:path";
 import { test } from "node:test";
 import { repositoryRoot } from "../../support/paths.ts";
 import { projects } from "./projects.ts";
@@ -18,8 +18,13 @@ test("the client has the version, license, engines and dependency versions of th
 
 test("the root package exports the client's entry points, with their peers", () => {
   const { "./package.json": _, ...entries } = client.exports;
-  const moved = JSON.parse(JSON.stringify(entries).replaceAll(':"./', ':"./dist/commonjs/'));
-  assert.partialDeepStrictEqual(root.exports, moved);
+  for (const [path, { types, default: script }] of Object.entries<{ types: string; default: string }>(entries)) {
+    const moved = {
+      types: types.replace("./", "./dist/client/"),
+      default: `./scripts/entries/${basename(script, ".js")}.cjs`,
+    };
+    assert.deepEqual(root.exports[path], moved);
+  }
   assert.partialDeepStrictEqual(root.peerDependencies, client.peerDependencies);
   assert.partialDeepStrictEqual(root.peerDependenciesMeta, client.peerDependenciesMeta);
 });

@@ -4,17 +4,16 @@ import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import { dirname, join } from "node:path";
 import { type TestContext, test } from "node:test";
-import { pathToFileURL } from "node:url";
+import { packChunks } from "../../../scripts/build-program.ts";
+import { bundledProgram } from "../../support/built.ts";
 import { repositoryRoot } from "../../support/paths.ts";
 import { run } from "../../support/process.ts";
 import { tempDir } from "../../support/temp-dir.ts";
 
-const { packChunks } = await import(pathToFileURL(join(repositoryRoot, "scripts", "build-program.mjs")).href);
-
 function setUp(t: TestContext) {
   const [bin, home] = [tempDir(t), fs.realpathSync(tempDir(t))];
   const program = join(bin, "quorate.cjs");
-  fs.cpSync(join(repositoryRoot, "dist", "bin", "quorate.js"), program);
+  fs.cpSync(bundledProgram, program);
   const write = (source: string, others = {}): void =>
     fs.writeFileSync(join(bin, "chunks.js"), packChunks({ ...others, "main.js": source }));
   write('console.log("first");');

@@ -4,6 +4,7 @@ import { mkdirSync, mkdtempSync, readdirSync, readFileSync, renameSync, rmSync, 
 import { tmpdir } from "node:os";
 import { basename, join } from "node:path";
 import { after, before, type TestContext, test } from "node:test";
+import { distDir } from "../../support/built.ts";
 import { freePorts } from "../../support/free-ports.ts";
 import { repositoryRoot } from "../../support/paths.ts";
 import { launch, mustRun, type TestProcess } from "../../support/process.ts";
@@ -17,7 +18,7 @@ import { XdsClient } from "../../tools/discovery/xds-support.ts";
 const buildDir = mkdtempSync(join(tmpdir(), "quorate-test-"));
 let executable = "";
 before(async () => {
-  const script = join(repositoryRoot, "scripts", "build-executable.mjs");
+  const script = join(repositoryRoot, "scripts", "build-executable.ts");
   executable = (await mustRun(process.execPath, [script, buildDir])).stdout.trim();
 });
 after(() => rmSync(buildDir, { recursive: true }));
@@ -52,7 +53,7 @@ function host(t: TestContext, variables: object = {}) {
 test("it has a checksum, its version, help, completion and the licenses", async (t) => {
   await mustRun("sha256sum", ["-c", `${basename(executable)}.sha256`], { cwd: buildDir });
   const { quorate } = host(t);
-  const commit = readFileSync(join(repositoryRoot, "dist", "server", "git-sha.txt"), "utf8").slice(0, 7);
+  const commit = readFileSync(join(distDir, "server", "git-sha.txt"), "utf8").slice(0, 7);
   assert.match(await quorate("--version"), new RegExp(`Git SHA: ${commit}.*Node.js Version: v26`, "s"));
   assert.match(await quorate("serve", "--help"), /--data-dir/);
   assert.match(await quorate("get", "--help"), /--prefix/);

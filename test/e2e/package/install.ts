@@ -5,6 +5,7 @@ import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
 import { pathToFileURL } from "node:url";
+import "../../support/built.ts";
 import { repositoryRoot } from "../../support/paths.ts";
 import { mustRun } from "../../support/process.ts";
 import { quorateTarget } from "../../support/server-under-test.ts";

@@ -4,6 +4,7 @@
 import { cpSync, existsSync, mkdirSync, mkdtempSync, readdirSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { basename, delimiter, join } from "node:path";
+import { distDir } from "../../support/built.ts";
 import { repositoryRoot } from "../../support/paths.ts";
 import { launch } from "../../support/process.ts";
 import { quorateTarget } from "../../support/server-under-test.ts";
@@ -51,8 +52,7 @@ async function checkTypes(dir: string, archives: readonly string[]): Promise<voi
   writeFileSync(join(dir, "package.json"), `{ "private": true }`);
   await install(dir, ["@arethetypeswrong/cli@0.18.5"]);
   for (const archive of archives) {
-    // The server entry points are ES modules only. Node can require them, but this rule predates that.
-    const command = ["npx", "attw", "--no-emoji", "--ignore-rules", "cjs-resolves-to-esm", "--", archive];
+    const command = ["npx", "attw", "--no-emoji", "--", archive];
     report(`are the types wrong: ${basename(archive)}`, await run(dir, command));
   }
 }
@@ -115,9 +115,9 @@ try {
   // As in a fresh clone, so that packing has to generate it.
   rmSync(join(repositoryRoot, apiReference), { recursive: true, force: true });
   await mustRun(repositoryRoot, ["npm", "pack", "--pack-destination", scratch]);
-  await mustRun(repositoryRoot, [process.execPath, join("scripts", "pack-client.mjs")]);
-  for (const name of readdirSync(join(repositoryRoot, "dist")).filter((file) => file.endsWith(".tgz"))) {
-    cpSync(join(repositoryRoot, "dist", name), join(scratch, name));
+  await mustRun(repositoryRoot, [process.execPath, join("scripts", "pack-client.ts")]);
+  for (const name of readdirSync(distDir).filter((file) => file.endsWith(".tgz"))) {
+    cpSync(join(distDir, name), join(scratch, name));
   }
   const archives = readdirSync(scratch).filter((name) => name.endsWith(".tgz"));
   const clientArchive = archives.find((name) => name.startsWith("quorate-client")) ?? "";

@@ -1,18 +1,18 @@
 // The bundler renames classes and functions, whose names appear in logs and stack traces.
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
+import { createRequire } from "node:module";
 import { join } from "node:path";
 import { test } from "node:test";
-import { pathToFileURL } from "node:url";
 import * as unbundled from "../../../recipes/everything.ts";
 import { startTestServer } from "../../../server/testing/index.ts";
-import { repositoryRoot } from "../../support/paths.ts";
+import { clientPackageDir } from "../../support/built.ts";
 
-const pathOf = (file: string): string => join(repositoryRoot, "dist/quorate-client", file);
-const packaged: typeof unbundled = await import(pathToFileURL(pathOf("index.mjs")).href);
+const bundlePath = join(clientPackageDir, "index.js");
+const packaged: typeof unbundled = createRequire(import.meta.url)(bundlePath);
 
 test("every export of the packaged client keeps its name", () => {
-  const namesOf = (module: object) => Object.entries(module).map(([key, value]) => [key, value.name]);
+  const namesOf = (module: object) => new Map(Object.entries(module).map(([key, value]) => [key, value.name]));
   assert.deepEqual(namesOf(packaged), namesOf(unbundled));
 });
 
@@ -26,8 +26,8 @@ test("classes that are exported only as types keep their names", async () => {
   );
 });
 
-test("the bundle names no closure at run time, and Node.js does not scan it for exports", async () => {
-  assert(!readFileSync(pathOf("index.ts"), "utf8").includes("__name("));
-  const [, imported] = /from "(.*)"/.exec(readFileSync(pathOf("index.mjs"), "utf8"))!;
-  assert(!("connect" in (await import(pathToFileURL(pathOf(imported!)).href))));
+test("the bundle names no closure at run time, which would slow every call", () => {
+  // A module that is initialized on first use assigns its renamed top-level variables, once.
+  const nested = /^\t(?!\w+\$\d+ = ).*\b__name\(.*/gm;
+  assert.deepEqual(readFileSync(bundlePath, "utf8").match(nested), null);
 });

@@ -2,10 +2,21 @@
 // covers more runtimes and tools.
 import assert from "node:assert/strict";
 import { type SpawnSyncReturns, spawnSync } from "node:child_process";
-import { cpSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
+import {
+  cpSync,
+  globSync,
+  mkdirSync,
+  mkdtempSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  symlinkSync,
+  writeFileSync,
+} from "node:fs";
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { after, before, test } from "node:test";
+import { clientPackageDir, distDir } from "../../support/built.ts";
 import { repositoryRoot } from "../../support/paths.ts";
 import { launchNode } from "../../support/process.ts";
 import { quorateTarget, type ServerUnderTest } from "../../support/server-under-test.ts";
@@ -21,18 +32,17 @@ import {
   typedProgram,
 } from "./programs.ts";
 
-const clientPackage = join(repositoryRoot, "dist", "quorate-client");
 const manifest = JSON.parse(readFileSync(join(repositoryRoot, "package.json"), "utf8"));
 let scratch = "";
 let server: ServerUnderTest;
 
 before(async () => {
-  const packed = spawnSync(process.execPath, [join(repositoryRoot, "scripts/pack-client.mjs")], { encoding: "utf8" });
+  const packed = spawnSync(process.execPath, [join(repositoryRoot, "scripts/pack-client.ts")], { encoding: "utf8" });
   assert.equal(packed.status, 0, packed.stderr);
   scratch = mkdtempSync(join(tmpdir(), "quorate-package-"));
   mkdirSync(join(scratch, "node_modules", "@types"), { recursive: true });
   symlinkSync(repositoryRoot, join(scratch, "node_modules", "quorate"));
-  symlinkSync(clientPackage, join(scratch, "node_modules", "quorate-client"));
+  symlinkSync(clientPackageDir, join(scratch, "node_modules", "quorate-client"));
   symlinkSync(join(repositoryRoot, "node_modules", "@types", "node"), join(scratch, "node_modules", "@types", "node"));
   for (const name of ["@nestjs", "fastify"]) {
     symlinkSync(join(repositoryRoot, "node_modules", name), join(scratch, "node_modules", name));
@@ -116,7 +126,7 @@ startTestServer().then(async (server) => {
 test("TypeScript finds the declarations, whatever the module is and however it resolves", () => {
   const files = ["typed.mts", "typed.cts"];
   for (const file of files) writeFileSync(join(scratch, file), typedProgram);
-  const readme = readFileSync(join(clientPackage, "README.md"), "utf8");
+  const readme = readFileSync(join(clientPackageDir, "README.md"), "utf8");
   const [, example] = /```ts\n([\s\S]*?)```/.exec(readme) ?? [];
   assert(example !== undefined);
   writeFileSync(join(scratch, "readme.mts"), example);
@@ -135,6 +145,7 @@ test("TypeScript finds the declarations, whatever the module is and however it r
     return spawnSync(process.execPath, [compiler, "-p", config], { cwd: scratch, encoding: "utf8" });
   };
   for (const [module, resolution] of [
+    ["node16", "node16"],
     ["nodenext", "nodenext"],
     ["preserve", "bundler"],
   ] as const) {
@@ -147,7 +158,7 @@ test("errors keep their code when nice-grpc uses the application's copy of grpc-
   run("second-grpc.cjs", secondGrpcCopy));
 
 test("the client package has only the expected dependencies and no install scripts", () => {
-  const client = JSON.parse(readFileSync(join(clientPackage, "package.json"), "utf8"));
+  const client = JSON.parse(readFileSync(join(clientPackageDir, "package.json"), "utf8"));
   assert.deepEqual(Object.keys(client.dependencies), [
     "@grpc/grpc-js",
     "croner",
@@ -164,23 +175,21 @@ test("dependencies have exact versions, and no overrides, which npm ignores in a
   assert.equal(manifest.overrides, undefined);
 });
 
-test("the package contains the source of every source map", () => {
+test("the package contains every file of the program, the server and the client", () => {
   const options = { cwd: repositoryRoot, encoding: "utf8" } as const;
   const { stdout } = spawnSync("npm", ["pack", "--dry-run", "--json", "--ignore-scripts"], options);
   const packed = new Set([...stdout.matchAll(/"path": "(.*)"/g)].map(([, path = ""]) => path));
-  const sources = [...packed]
-    .filter((path) => path.endsWith(".map"))
-    .map((map) => join(dirname(map), JSON.parse(readFileSync(join(repositoryRoot, map), "utf8")).sources[0]));
-  assert(sources.length > 500);
+  const built = globSync(["dist/{bin,client,server,tools}/**/*.*", "scripts/entries/*"], { cwd: repositoryRoot });
+  assert(built.length > 100);
   assert.deepEqual(
-    sources.filter((path) => !packed.has(path)),
+    built.filter((path) => !packed.has(path)),
     [],
   );
 });
 
 test("without the AWS SDK, an S3 location fails at once and names the install command", async () => {
   const home = join(scratch, "without-aws");
-  cpSync(join(repositoryRoot, "dist", "bin"), join(home, "dist", "bin"), { recursive: true });
+  cpSync(join(distDir, "bin"), join(home, "dist", "bin"), { recursive: true });
   for (const name of Object.keys(manifest.dependencies)) {
     mkdirSync(dirname(join(home, "node_modules", name)), { recursive: true });
     symlinkSync(join(repositoryRoot, "node_modules", name), join(home, "node_modules", name));

@@ -246,7 +246,7 @@ function frameworks(): readonly Project[] {
     compiled("12", "commonjs", "fastify"),
     compiled("12", "module", "express"),
     {
-      // NestJS 12 consists of ES modules, which Jest cannot require on Node.js 22.
+      // NestJS 12 consists of ES modules, which Jest cannot require without a flag.
       name: "NestJS 11 with Jest and ts-jest",
       packages: nest11,
       files: {

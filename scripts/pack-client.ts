@@ -2,16 +2,14 @@
 import { spawnSync } from "node:child_process";
 import { cpSync, existsSync, mkdirSync, readdirSync, readFileSync, statSync, writeFileSync } from "node:fs";
 import { dirname, join, posix } from "node:path";
-import { fileURLToPath } from "node:url";
-import { clientDir } from "./build-commonjs.mjs";
-import { npmCommand } from "./npm.mjs";
+import { npmCommand } from "./npm.ts";
+import { clientDir, root } from "./paths.ts";
 
 if (process.argv.length > 2) {
   process.stderr.write("failed to pack the client: the script takes no arguments; it writes the tarball to dist/\n");
   process.exit(2);
 }
 
-const root = join(dirname(fileURLToPath(import.meta.url)), "..");
 const readme = "docs/guide/README.md";
 
 const link = /\[([^\]]*)\]\((?!https?:)([^)#]+)(#[^)]*)?\)/g;
@@ -19,25 +17,26 @@ const link = /\[([^\]]*)\]\((?!https?:)([^)#]+)(#[^)]*)?\)/g;
 const examples = "examples";
 
 /** Excludes the source files that the design pages link to. */
-const isPackaged = (path) =>
-  /^(?:recipes\/examples|docs\/guide)(\/|$)/.test(path) ||
+const isPackaged = (path: string): boolean =>
+  /^(?:examples|docs\/guide)(\/|$)/.test(path) ||
   /^(?:sdk|recipes)\/.*\.md$/.test(path) ||
-  ["CHANGELOG.md", "LICENSE", "docs/key-layout.md"].includes(path);
+  ["CHANGELOG.md", "LICENSE", "docs/key-layout.md", "docs/migration/from-earlier-commits.md"].includes(path);
 
-function filesAt(path) {
+function filesAt(path: string): string[] {
   const isDir = statSync(join(root, path)).isDirectory();
   return isDir ? readdirSync(join(root, path)).flatMap((name) => filesAt(posix.join(path, name))) : [path];
 }
 
 /** Copies a page or example and everything it links to. Links to files outside the package become plain text. */
-function copyDocument(file, copied, as = file) {
+function copyDocument(file: string, copied: Set<string>, as = file): void {
   if (copied.has(file)) return;
   copied.add(file);
   let text = readFileSync(join(root, file), "utf8");
   if (file.endsWith(".md")) {
-    text = text.replace(link, (_, shown, path, anchor = "") => {
+    text = text.replace(link, (_, shown: string, path: string, anchor: string = "") => {
       const linked = posix.normalize(posix.join(posix.dirname(file), path));
-      if (!existsSync(join(root, linked))) throw new Error(`${file} links to ${linked}, which does not exist`);
+      if (!existsSync(join(root, linked)))
+        throw new Error(`failed to pack ${file}: it links to ${linked}, which does not exist`);
       if (!isPackaged(linked)) return shown;
       for (const found of filesAt(linked.startsWith(examples) ? examples : linked)) copyDocument(found, copied);
       return `[${shown}](${posix.relative(posix.dirname(as), linked)}${anchor})`;
@@ -47,7 +46,7 @@ function copyDocument(file, copied, as = file) {
   writeFileSync(join(clientDir, as), text);
 }
 
-const copied = new Set();
+const copied = new Set<string>();
 copyDocument(readme, copied, "README.md");
 copyDocument("CHANGELOG.md", copied);
 cpSync(join(root, "LICENSE"), join(clientDir, "LICENSE"));
@@ -55,5 +54,5 @@ const result = spawnSync(...npmCommand(["pack", "--silent", "--pack-destination"
   cwd: clientDir,
   encoding: "utf8",
 });
-if (result.status !== 0) throw new Error(`npm pack failed: ${result.stderr}`);
+if (result.status !== 0) throw new Error(`failed to pack the client: ${result.error?.message ?? result.stderr}`);
 process.stdout.write(`dist/quorate-client\ndist/${result.stdout.trim()}\n`);

@@ -1,10 +1,11 @@
-#!/usr/bin/env node
-// The first script of the program, dist/bin/quorate.js. It runs the chunks in chunks.js, and keeps V8's compiled code for
-// them in the user's cache directory. See "Startup" in tools/cli/DESIGN.md.
-const fs = require("node:fs");
-const { dirname, isAbsolute, join } = require("node:path");
-const { Script } = require("node:vm");
-const { crc32 } = require("node:zlib");
+// The first script of the program, which the build compiles to dist/bin/quorate.js, as CommonJS. It runs the chunks in
+// chunks.js, and keeps V8's compiled code for them in the user's cache directory. See "Startup" in tools/cli/DESIGN.md.
+import { dirname, isAbsolute, join } from "node:path";
+import { Script } from "node:vm";
+import { crc32 } from "node:zlib";
+
+/** The bundler would copy each export of a module that is imported as a whole. */
+const fs = process.getBuiltinModule("node:fs");
 
 const headerBytes = 10;
 const checksumBytes = 4;
@@ -14,7 +15,7 @@ const maxAgeMs = 30 * 24 * 60 * 60 * 1000;
  * Whether only this user and root control `dir`, which need not exist yet. Whoever writes the cache chooses the code that
  * runs, and `sudo` may keep the HOME of its caller. Links are refused, because they could redirect our own writes.
  */
-function isPrivate(dir) {
+function isPrivate(dir: string): boolean {
   let path = "/";
   let isShared = false;
   // From the root down, so that nobody else can replace a directory after its check.
@@ -22,7 +23,7 @@ function isPrivate(dir) {
     path = join(path, name);
     const stats = fs.lstatSync(path, { throwIfNoEntry: false });
     if (stats === undefined) break;
-    if (!stats.isDirectory() || (stats.uid !== 0 && stats.uid !== process.geteuid())) return false;
+    if (!stats.isDirectory() || (stats.uid !== 0 && stats.uid !== process.geteuid?.())) return false;
     isShared = (stats.mode & 0o022) !== 0;
     // In a sticky directory such as /tmp, others can add entries, but cannot replace ours.
     if (isShared && (stats.mode & 0o1000) === 0) return false;
@@ -30,7 +31,7 @@ function isPrivate(dir) {
   return !isShared;
 }
 
-function findCacheDir() {
+function findCacheDir(): string | undefined {
   const { HOME = "", XDG_CACHE_HOME, NODE_COMPILE_CACHE, NODE_DISABLE_COMPILE_CACHE, NODE_V8_COVERAGE } = process.env;
   // Windows has no user IDs to check.
   if (NODE_DISABLE_COMPILE_CACHE || NODE_V8_COVERAGE || !process.geteuid) return undefined;
@@ -44,19 +45,19 @@ function findCacheDir() {
 }
 
 let cacheDir = findCacheDir();
-const cacheFileOf = (name) => `${cacheDir}/${name}-${process.version}-${process.arch}`;
+const cacheFileOf = (name: string): string => `${cacheDir}/${name}-${process.version}-${process.arch}`;
 /** The chunks that were compiled while the cache was in use. */
-const compiled = [];
+const compiled: { name: string; script: Script; sourceChecksum: number }[] = [];
 
 /** V8 checks neither the code nor more than the length of its source, so a file starts with a checksum of both. */
-function readCache(name, sourceChecksum) {
-  let cacheFd;
+function readCache(name: string, sourceChecksum: number): Buffer | undefined {
+  let cacheFd: number | undefined;
   try {
     const { O_RDONLY, O_NOFOLLOW, O_NONBLOCK } = fs.constants;
     cacheFd = fs.openSync(cacheFileOf(name), O_RDONLY | O_NOFOLLOW | O_NONBLOCK);
     // The file may date from a time when others could write to the directory.
     const { uid, mode } = fs.fstatSync(cacheFd);
-    if (uid !== process.geteuid() || (mode & 0o022) !== 0) return undefined;
+    if (uid !== process.geteuid?.() || (mode & 0o022) !== 0) return undefined;
     const file = fs.readFileSync(cacheFd);
     const code = file.subarray(checksumBytes);
     return file.readUInt32BE() === crc32(code, sourceChecksum) ? code : undefined;
@@ -68,16 +69,17 @@ function readCache(name, sourceChecksum) {
 }
 
 /** Saves the chunks that were cached already too, because a new command has compiled more of their functions. */
-function writeCache() {
+function writeCache(dir: string): void {
   // The directory may have been replaced during a long command.
-  if (!isPrivate(cacheDir)) return;
-  fs.mkdirSync(cacheDir, { recursive: true, mode: 0o700 });
+  if (!isPrivate(dir)) return;
+  fs.mkdirSync(dir, { recursive: true, mode: 0o700 });
   // Files of other versions are not deleted sooner, because those may be in use too.
-  for (const name of fs.readdirSync(cacheDir)) {
-    const file = join(cacheDir, name);
-    if (fs.lstatSync(file, { throwIfNoEntry: false })?.mtimeMs < Date.now() - maxAgeMs) fs.unlinkSync(file);
+  for (const name of fs.readdirSync(dir)) {
+    const file = join(dir, name);
+    const stats = fs.lstatSync(file, { throwIfNoEntry: false });
+    if (stats !== undefined && stats.mtimeMs < Date.now() - maxAgeMs) fs.unlinkSync(file);
   }
-  const temporary = join(cacheDir, `${process.pid}.tmp`);
+  const temporary = join(dir, `${process.pid}.tmp`);
   try {
     for (const { name, script, sourceChecksum } of compiled) {
       const code = script.createCachedData();
@@ -97,18 +99,20 @@ const filename = join(dirname(isLink ? fs.realpathSync(__filename) : __filename)
 /** Stays open, so that a process can still load its own version of a chunk after the package has been replaced. */
 const fd = fs.openSync(filename, "r");
 
-function readText(position, sizeBytes) {
+function readText(position: number, sizeBytes: number): string {
   const bytes = Buffer.allocUnsafe(sizeBytes);
   if (fs.readSync(fd, bytes, 0, sizeBytes, position) === sizeBytes) return bytes.toString();
   throw new Error(`failed to read ${filename}: the file is truncated; install Quorate again`);
 }
 
-// See `packChunks` in build-program.mjs for the format.
+// See `packChunks` in build-program.ts for the format.
 const indexBytes = Number(readText(0, headerBytes).slice("//".length));
-const index = JSON.parse(readText(headerBytes, indexBytes));
+const index: { [name: string]: [offset: number, sizeBytes: number, lineOffset: number] } = JSON.parse(
+  readText(headerBytes, indexBytes),
+);
 
-function compile(name) {
-  const [offset, sizeBytes, lineOffset] = index[name];
+function compile(name: string): Script {
+  const [offset, sizeBytes, lineOffset] = index[name]!;
   // A member starts rarely, and should depend on no files but its own.
   if (name.startsWith("serve-")) cacheDir = undefined;
   const source = `(function (module, exports, require, __filename) {${readText(headerBytes + indexBytes + offset, sizeBytes)}\n})`;
@@ -120,9 +124,9 @@ function compile(name) {
   return script;
 }
 
-const chunks = new Map();
+const chunks = new Map<string, object>();
 
-function requireFromChunk(name) {
+function requireFromChunk(name: string): unknown {
   if (!name.startsWith("./")) return require(name);
   if (!chunks.has(name)) {
     const chunk = { exports: {} };
@@ -136,7 +140,7 @@ function requireFromChunk(name) {
 process.once("exit", (status) => {
   const isCurrent = compiled.every(({ script }) => script.cachedDataRejected === false);
   try {
-    if (status === 0 && cacheDir !== undefined && !isCurrent) writeCache();
+    if (status === 0 && cacheDir !== undefined && !isCurrent) writeCache(cacheDir);
   } catch {
     // The file system may be full or read-only. The next command then compiles its code again.
   }

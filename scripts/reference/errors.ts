@@ -1,10 +1,10 @@
 // Renders docs/reference/errors.md from the client's error codes and the server's status table.
 import { readFileSync } from "node:fs";
 
-const read = (path) => readFileSync(new URL(`../../${path}`, import.meta.url), "utf8");
+const read = (path: string): string => readFileSync(new URL(`../../${path}`, import.meta.url), "utf8");
 
 /** Returns a table of the members of a string union type. Each member must have a docstring. */
-function codeTable(path, type) {
+function codeTable(path: string, type: string): string {
   const body = new RegExp(`export type ${type} =\\n(.*?");\\n`, "s").exec(read(path))?.[1];
   if (body === undefined) throw new Error(`failed to find type ${type} in ${path}`);
   const rows = [...body.matchAll(/(?:\/\*\*(.*?)\*\/\s*)?\| "(\w+)"/gs)].map(([, doc, code]) => {
@@ -14,13 +14,13 @@ function codeTable(path, type) {
   return ["| Code | Meaning |", "|---|---|", ...rows].join("\n");
 }
 
-function statusTable() {
+function statusTable(): string {
   const statuses = read("server/services/grpc/errors.ts").matchAll(/\[\s*Status\.(\w+),\s*"([^"]+)"/g);
   const rows = new Set([...statuses].map(([, status, message]) => `| \`${status}\` | ${message} |`));
   return ["| gRPC status | Message |", "|---|---|", ...[...rows].sort()].join("\n");
 }
 
-export async function render() {
+export function render(): string {
   return `# Error codes
 
 Errors of the SDK and the recipes have a stable \`code\`; messages may change. \`retryable\` is \`true\` if the call had no

@@ -1,20 +1,28 @@
-// Renders docs/reference/metrics.md from the metric declarations. Requires a current build.
+// Renders docs/reference/metrics.md from the metric declarations.
+import {
+  descriptions,
+  discoveryDescriptions,
+  proxyDescriptions,
+} from "../../server/lib/metrics/metric-descriptions.ts";
 
-function table(descriptions) {
+interface Description {
+  readonly kind: string;
+  readonly labels?: readonly string[];
+  readonly help: string;
+}
+
+function table(descriptions: { readonly [name: string]: Description }): string {
   const rows = Object.keys(descriptions)
     .sort()
     .map((name) => {
-      const { kind, labels = [], help } = descriptions[name];
+      const { kind, labels = [], help } = descriptions[name]!;
       return `| \`${name}\` | ${kind} | ${labels.map((label) => `\`${label}\``).join(", ")} | ${help} |`;
     });
   return ["| Name | Type | Labels | Description |", "|---|---|---|---|", ...rows].join("\n");
 }
 
 /** Returns the page as Markdown. */
-export async function render() {
-  const { descriptions, proxyDescriptions, discoveryDescriptions } = await import(
-    "../../dist/server/lib/metrics/metric-descriptions.js"
-  );
+export function render(): string {
   return `# Metrics
 
 <!-- Generated from server/lib/metrics/metric-descriptions.ts. Do not edit. -->

@@ -3,47 +3,70 @@
 //
 // The compiler has already removed the members tagged @internal (`stripInternal`). API Extractor then keeps only the
 // declarations that an entry point refers to. It brings its own TypeScript, because version 7 has no JavaScript API.
-import { mkdirSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
+import { execFileSync } from "node:child_process";
+import { mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
-import { fileURLToPath } from "node:url";
-import { CompilerState, Extractor, ExtractorConfig } from "@microsoft/api-extractor";
-import { clientDir, copyClientToMainPackage, exportedValues, testServerBundle } from "./build-commonjs.mjs";
+import {
+  CompilerState,
+  Extractor,
+  ExtractorConfig,
+  ExtractorLogLevel,
+  type ExtractorMessage,
+  type IConfigFile,
+} from "@microsoft/api-extractor";
+import { frameworks } from "./build-client.ts";
+import { bareName, bundle } from "./bundle.ts";
+import { clientDir, dist, root, serverDir } from "./paths.ts";
 
-const root = join(dirname(fileURLToPath(import.meta.url)), "..");
-const dist = join(root, "dist");
 const reportDir = join(dist, "api-report");
+/** The `outDir` of tsconfig.declarations.json. */
+const declarationsDir = join(dist, "declarations");
 
-/** The name of each entry point's report, its compiled module in dist/, and the rolled-up files to write. */
-const independentEntries = [
-  { report: "quorate-client", module: "recipes/everything", outputs: [join(clientDir, "index.d.ts")] },
-  {
-    report: "quorate-testing",
-    module: "server/testing/index",
-    outputs: [join(dist, "types", "testing.d.ts"), testServerBundle.replace(/js$/, "d.ts")],
-  },
-  { report: "quorate-server", module: "server/index", outputs: [join(dist, "types", "server.d.ts")] },
+interface Entry {
+  /** The name of its API report. */
+  readonly report: string;
+  /** The path of its source, without the extension. */
+  readonly module: string;
+  /** The rolled-up file to write. */
+  readonly output: string;
+}
+
+const independentEntries: readonly Entry[] = [
+  { report: "quorate-client", module: "recipes/everything", output: join(clientDir, "index.d.ts") },
+  { report: "quorate-testing", module: "server/testing/index", output: join(serverDir, "testing.d.ts") },
+  { report: "quorate-server", module: "server/index", output: join(serverDir, "index.d.ts") },
 ];
 
 /** These import the rolled-up `quorate-client`. A second declaration of a class would be an incompatible type. */
-const frameworkEntries = ["nestjs", "fastify"].map((name) => ({
+const frameworkEntries: readonly Entry[] = frameworks.map((name) => ({
   report: `quorate-client-${name}`,
   module: `recipes/${name}/index`,
-  outputs: [join(clientDir, `${name}.d.ts`)],
+  output: join(clientDir, `${name}.d.ts`),
 }));
 
-const declarationsOf = (entry) => join(dist, `${entry.module}.d.ts`);
+const declarationsOf = (entry: Entry): string => join(declarationsDir, `${entry.module}.d.ts`);
 
-function configOf(entry, files) {
+/** Returns the names of the values that an entry point exports, without running it. */
+async function exportedValues({ module }: Entry): Promise<readonly string[]> {
+  const { chunks } = await bundle({
+    input: { entry: `./${module}.ts` },
+    external: bareName,
+    output: { codeSplitting: false },
+  });
+  return chunks[0]!.exports;
+}
+
+function configOf(entry: Entry, files: readonly string[]): ExtractorConfig {
   const compilerOptions = {
     module: "nodenext",
-    target: "es2023",
-    lib: ["es2023", "esnext.disposable"],
+    target: "esnext",
+    lib: ["esnext"],
     types: ["node"],
     strict: true,
     skipLibCheck: true,
   };
-  const silent = { logLevel: "none" };
-  const configObject = {
+  const silent = { logLevel: ExtractorLogLevel.None };
+  const configObject: IConfigFile = {
     projectFolder: root,
     mainEntryPointFilePath: declarationsOf(entry),
     compiler: { overrideTsconfig: { compilerOptions, files } },
@@ -57,45 +80,48 @@ function configOf(entry, files) {
       includeForgottenExports: true,
       tagsToReport: { "@experimental": true },
     },
-    dtsRollup: { enabled: true, untrimmedFilePath: entry.outputs[0] },
+    dtsRollup: { enabled: true, untrimmedFilePath: entry.output },
     tsdocMetadata: { enabled: false },
     // TypeDoc checks the docstrings.
     messages: {
-      compilerMessageReporting: { default: { logLevel: "error" } },
+      compilerMessageReporting: { default: { logLevel: ExtractorLogLevel.Error } },
       extractorMessageReporting: { default: silent },
       tsdocMessageReporting: { default: silent },
     },
   };
-  return ExtractorConfig.prepare({ configObject, packageJsonFullPath: join(root, "package.json") });
+  return ExtractorConfig.prepare({
+    configObject,
+    configObjectFullPath: undefined,
+    packageJsonFullPath: join(root, "package.json"),
+  });
 }
 
 /**
  * API Extractor turns `export type { SomeClass }` into an export of the class itself, so that an import of the value
  * would compile and then be undefined. This restores the type-only exports.
  */
-function restoreTypeOnlyExports(text, valueNames) {
+function restoreTypeOnlyExports(text: string, valueNames: readonly string[]): string {
   const exportedClass = /^export ((?:declare )?(?:abstract )?class (\w+)\b.*?^})$/gms;
-  return text.replace(exportedClass, (declaration, body, name) =>
+  return text.replace(exportedClass, (declaration, body: string, name: string) =>
     valueNames.includes(name) ? declaration : `${body}\nexport type { ${name} };`,
   );
 }
 
 /** Returns the `declare module` blocks of an entry point, such as the type of `app.quorate`. API Extractor omits them. */
-function moduleAugmentations(entry) {
+function moduleAugmentations(entry: Entry): string {
   const blocks = readFileSync(declarationsOf(entry), "utf8").match(/^declare module .*?^}\n/gms) ?? [];
   // The augmentation may use imports that nothing else in the rolled-up file does.
   return blocks.join("").replaceAll(/\bQuorateService\b/g, "import('quorate-client').QuorateService");
 }
 
 /** Corrects the declarations and the report that API Extractor wrote for `entry`. */
-function completeOutputs(entry) {
-  const valueNames = exportedValues(entry.module);
+async function completeOutputs(entry: Entry): Promise<void> {
+  const valueNames = await exportedValues(entry);
   const augmentations = moduleAugmentations(entry);
 
-  const rolledUp = restoreTypeOnlyExports(readFileSync(entry.outputs[0], "utf8"), valueNames) + augmentations;
+  const rolledUp = restoreTypeOnlyExports(readFileSync(entry.output, "utf8"), valueNames) + augmentations;
   // A relative import also resolves if the package is installed under another name.
-  const declarations = rolledUp.replaceAll("'quorate-client'", "'./index.js'");
-  for (const output of entry.outputs) writeFileSync(output, declarations);
+  writeFileSync(entry.output, rolledUp.replaceAll("'quorate-client'", "'./index.js'"));
 
   const reportFile = join(reportDir, `${entry.report}.api.md`);
   const report = restoreTypeOnlyExports(readFileSync(reportFile, "utf8"), valueNames);
@@ -105,22 +131,22 @@ function completeOutputs(entry) {
   );
 }
 
-function extract(entries) {
+async function extract(entries: readonly Entry[]): Promise<void> {
   const files = entries.map(declarationsOf);
-  const compilerState = CompilerState.create(configOf(entries[0], files));
+  const compilerState = CompilerState.create(configOf(entries[0]!, files));
   for (const entry of entries) {
-    const messageCallback = (message) => {
+    const messageCallback = (message: ExtractorMessage): void => {
       if (message.category === "console") message.handled = true;
     };
     const result = Extractor.invoke(configOf(entry, files), { localBuild: true, compilerState, messageCallback });
     if (!result.succeeded) throw new Error(`failed to roll up the declarations of ${entry.module}: see above`);
 
-    completeOutputs(entry);
+    await completeOutputs(entry);
   }
 }
 
 /** Makes the declarations of a framework's directory import the rest of the client by its package name. */
-function importClientByName(entry) {
+function importClientByName(entry: Entry): void {
   const dir = dirname(declarationsOf(entry));
   for (const name of readdirSync(dir).filter((file) => file.endsWith(".d.ts"))) {
     const text = readFileSync(join(dir, name), "utf8");
@@ -128,10 +154,14 @@ function importClientByName(entry) {
   }
 }
 
-export function buildTypes() {
+export async function buildTypes(): Promise<void> {
+  const compiler = join(root, "node_modules", "typescript", "bin", "tsc");
+  execFileSync(process.execPath, [compiler, "-p", join(root, "scripts", "tsconfig.declarations.json")], {
+    stdio: ["ignore", process.stderr, process.stderr],
+  });
   mkdirSync(reportDir, { recursive: true });
-  extract(independentEntries);
+  await extract(independentEntries);
   for (const entry of frameworkEntries) importClientByName(entry);
-  extract(frameworkEntries);
-  copyClientToMainPackage();
+  await extract(frameworkEntries);
+  rmSync(declarationsDir, { recursive: true });
 }

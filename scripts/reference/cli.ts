@@ -1,16 +1,19 @@
-// Renders docs/reference/cli.md from the compiled command and flag declarations.
-import { loadCommands, summaryOf } from "../../dist/tools/cli/client/command-description.js";
-import { commandTable } from "../../dist/tools/cli/client/commands-table.js";
-import { globalFlags, variablesOf } from "../../dist/tools/cli/client/global-flags.js";
-import { flagGroups, olderFlags } from "../../dist/tools/cli/serve/flags-table.js";
-import { withChoices } from "../../dist/tools/cli/serve/help.js";
+// Renders docs/reference/cli.md from the command and flag declarations.
 
-const code = (text) => (text === "" ? "" : `\`${text}\``);
-const prose = (text) => text.replace(/`[^`]*`|<[\w-]+>/g, (match) => (match.startsWith("<") ? code(match) : match));
-const row = (cells) => `| ${cells.map((cell) => cell.replaceAll("|", "\\|")).join(" | ")} |`;
+import { type CommandDescription, loadCommands, summaryOf } from "../../tools/cli/client/command-description.ts";
+import { commandTable } from "../../tools/cli/client/commands-table.ts";
+import { globalFlags, variablesOf } from "../../tools/cli/client/global-flags.ts";
+import type { Flag } from "../../tools/cli/flag.ts";
+import { flagGroups, olderFlags } from "../../tools/cli/serve/flags-table.ts";
+import { withChoices } from "../../tools/cli/serve/help.ts";
+
+const code = (text: string): string => (text === "" ? "" : `\`${text}\``);
+const prose = (text: string): string =>
+  text.replace(/`[^`]*`|<[\w-]+>/g, (match) => (match.startsWith("<") ? code(match) : match));
+const row = (cells: readonly string[]): string => `| ${cells.map((cell) => cell.replaceAll("|", "\\|")).join(" | ")} |`;
 
 /** `variableOf` adds a column with each flag's environment variable. */
-function flagTable(flags, variableOf) {
+function flagTable(flags: readonly Flag[], variableOf?: (flag: Flag) => string): string {
   const head = ["Flag", "Default", ...(variableOf ? ["Environment variable"] : []), "Description"];
   const rows = flags.map((flag) => [
     code(`${flag.short ? `-${flag.short}, ` : ""}--${flag.name}`),
@@ -21,12 +24,12 @@ function flagTable(flags, variableOf) {
   return [head, head.map(() => "---"), ...rows].map(row).join("\n");
 }
 
-function serverFlagTable(flags) {
+function serverFlagTable(flags: readonly Flag[]): string {
   const labels = { "no-effect": "No effect", unsupported: "Rejected unless set to the default" };
   const described = flags
     .map(withChoices)
     .map((flag) =>
-      flag.effect.reason
+      "reason" in flag.effect
         ? { ...flag, help: `${flag.help} **${labels[flag.effect.kind]}:** ${flag.effect.reason}.` }
         : flag,
     );
@@ -35,16 +38,19 @@ function serverFlagTable(flags) {
   );
 }
 
-const commandSection = ({ name, usage = "", summary, details, flags = [], isStandalone, isExperimental }) => [
-  `### ${name}`,
-  code(`quorate ${name} ${usage}`.trim()),
-  `${summaryOf({ summary, isExperimental })}.${isStandalone ? " Does not accept the global flags." : ""}`,
-  ...(details ? [prose(details).replace(/^ {2}(?=\S)/gm, "    ")] : []),
-  ...(flags.length > 0 ? [flagTable(flags.filter(({ isHidden }) => !isHidden))] : []),
-];
+function commandSection(command: CommandDescription): string[] {
+  const { name, usage = "", details, flags = [], isStandalone } = command;
+  return [
+    `### ${name}`,
+    code(`quorate ${name} ${usage}`.trim()),
+    `${summaryOf(command)}.${isStandalone ? " Does not accept the global flags." : ""}`,
+    ...(details ? [prose(details).replace(/^ {2}(?=\S)/gm, "    ")] : []),
+    ...(flags.length > 0 ? [flagTable(flags.filter(({ isHidden }) => !isHidden))] : []),
+  ];
+}
 
 /** Returns the Markdown of the page. */
-export async function render() {
+export async function render(): Promise<string> {
   const blocks = [
     "# Command-line reference",
     "Generated from the declarations in `tools/cli/`. Do not edit.",
@@ -56,7 +62,7 @@ export async function render() {
     serverFlagTable(olderFlags),
     "## Global flags",
     "Client commands accept these flags. A flag overrides its `QUORATECTL_*` variable, which overrides the `ETCDCTL_*` one.",
-    flagTable(globalFlags, ({ name }) => (name === "help" ? "" : variablesOf(name)[0])),
+    flagTable(globalFlags, ({ name }) => (name === "help" ? "" : variablesOf(name)[0]!)),
     "## Commands",
     ...(await loadCommands(commandTable)).flatMap(commandSection),
   ];
