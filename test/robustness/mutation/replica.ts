@@ -178,7 +178,7 @@ export const replicaMutants: readonly Mutant[] = [
     name: "replica/first-hash-is-right",
     description: "The member that compares hashes assumes that its own hash is correct.",
     file: "server/core/replica/maintenance/corruption-checks.ts",
-    line: "const majority = [...byHash.values()].find((ids) => votesOf(ids) > memberCount / 2);",
+    line: "const majority = byHash.values().find((ids) => votesOf(ids) > memberCount / 2);",
     broken: "const [majority] = byHash.values();",
   },
 ];
