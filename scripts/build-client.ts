@@ -32,17 +32,20 @@ const deferred = [
 const libraryFile = (path: string): string => `lib-${path.match(/[a-z]+/g)!.join("-")}.js`;
 const deferredPrefix = "\0deferred:";
 
-/** Replaces each deferred import with a module whose exports are getters. */
+/**
+ * Replaces each deferred import with a module whose exports are getters. Other dependencies get a module too, which runs
+ * with its first importer: Rolldown would require them at the top of the script, although gRPC loads only to connect.
+ */
 const deferPlugin: Plugin = {
   name: "defer",
   resolveId(path, importer) {
     if (importer?.startsWith(deferredPrefix)) return { id: path, external: true };
-    if (deferred.includes(path)) return `${deferredPrefix}${path}`;
-    return isDependency(path) ? { id: path, external: true } : null;
+    return deferred.includes(path) || isDependency(path) ? `${deferredPrefix}${path}` : null;
   },
   async load(id) {
     if (!id.startsWith(deferredPrefix)) return null;
     const path = id.slice(deferredPrefix.length);
+    if (!deferred.includes(path)) return `module.exports = require("${path}");`;
     const load = `(library ??= require("${isDependency(path) ? path : `./${libraryFile(path)}`}"))`;
     const names = Object.keys(await import(path)).filter((name) => name !== "default" && /^\w+$/.test(name));
     const getters = names.map((name) => `get ${name}() { return ${load}.${name}; }`);

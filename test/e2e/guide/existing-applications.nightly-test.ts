@@ -22,7 +22,7 @@ test("the page has at most 1,500 words", () => assert(text.split(/\s+/).length <
 test("a rolling deploy fails no request and loses no deposit", requiresPostgres(), async (t) => {
   const cwd = await createProject(
     t,
-    [pgPackage, "express@5.3.0", "config@5.0.1", "zod@4.1.12"],
+    [pgPackage, "express@5.3.0", "config@5.0.1", "zod@4.7.4"],
     'import "./caller.js";',
   );
   const files = [...text.matchAll(/`([^`\n]+)`:\n\n```js(?:on)?\n(.*?)^```$/gms)];

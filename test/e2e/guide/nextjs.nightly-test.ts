@@ -21,7 +21,7 @@ import { waitFor } from "../../support/wait.ts";
 
 const packages = [
   ...["next@16.5.3", "react@19.3.1", "react-dom@19.3.1"],
-  ...["typescript@5.9.3", "@types/react@19.2.0", "@types/node@26.6.13"],
+  ...["typescript@7.1.2", "@types/react@19.3.5", "@types/node@26.6.13"],
 ];
 
 /** Returns the response of a backend, which it gets by name or with the global fetch. */

@@ -12,7 +12,7 @@ import { tempDir } from "../../support/temp-dir.ts";
 import { sleep, waitFor } from "../../support/wait.ts";
 import { blockWith, createProject } from "./js-examples.ts";
 
-const packages = [pgPackage, "zod@4.6.7"];
+const packages = [pgPackage, "zod@4.7.4"];
 const example = blockWith("configuration-sources.md", "new pg.Pool");
 /** Twice the size of a pool, so that some queries always wait for a connection. */
 const workers = 20;

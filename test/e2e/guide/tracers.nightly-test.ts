@@ -7,7 +7,7 @@ import { createProject, runProject } from "./js-examples.ts";
 
 /** Each setup defines `api` and `inSpan`, and prints finished spans in the format of dd-trace's log exporter. */
 const tracers = {
-  "@opentelemetry/auto-instrumentations-node@0.82.0": `
+  "@opentelemetry/auto-instrumentations-node@0.85.0": `
     const api = require("@opentelemetry/api");
     const { NodeSDK } = require("@opentelemetry/sdk-node");
     const { getNodeAutoInstrumentations } = require("@opentelemetry/auto-instrumentations-node");

@@ -14,7 +14,7 @@ import { quorateTarget } from "../../support/server-under-test.ts";
 import { tempDir } from "../../support/temp-dir.ts";
 import { compare, probeUrl } from "./comparison.ts";
 
-const root = await installPackages(["bun@1.5.0", "deno@2.9.6", "tsx@4.23.18"]);
+const root = await installPackages(["bun@1.5.0", "deno@2.9.11", "tsx@4.23.18"]);
 const binOf = (name: string): string => join(root, "node_modules", ".bin", name);
 /** tsx kills a program that does not confirm a signal within 30 ms. This slows its clock, because tests share the CPU. */
 const slowClock = "const set = setTimeout; globalThis.setTimeout = (run, ms) => set(run, ms === 30 ? 900 : ms);";

@@ -50,7 +50,7 @@ function report(name: string, { isOk, output }: Ran): void {
 async function checkTypes(dir: string, archives: readonly string[]): Promise<void> {
   mkdirSync(dir);
   writeFileSync(join(dir, "package.json"), `{ "private": true }`);
-  await install(dir, ["@arethetypeswrong/cli@0.18.5"]);
+  await install(dir, ["@arethetypeswrong/cli@0.18.6"]);
   for (const archive of archives) {
     const command = ["npx", "attw", "--no-emoji", "--", archive];
     report(`are the types wrong: ${basename(archive)}`, await run(dir, command));

@@ -79,6 +79,7 @@ test("a lock loads none of the libraries that only other recipes need, and those
   const text = `const assert = require("node:assert/strict");
 const { connect, fileSource, loadConfig, Mutex } = require("quorate-client");
 const loaded = (pattern) => Object.keys(require.cache).filter((file) => pattern.test(file));
+assert.deepEqual(loaded(/grpc/), []);
 (async () => {
   const client = await connect(process.env[${JSON.stringify(endpointVariable)}]);
   await new Mutex(client, "deferred").runExclusive(() => undefined);

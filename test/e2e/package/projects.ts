@@ -22,8 +22,10 @@ export interface Project {
 const json = JSON.stringify;
 const nodeTypes = "@types/node@26.6.13";
 const jest = "jest@30.5.2";
+/** The latest releases that ts-jest supports, and that accept `moduleResolution: node10`. */
+const [compilerForJest, nodeTenCompiler] = ["typescript@6.0.3", "typescript@5.9.3"];
 
-const webpack = "webpack@5.114.1";
+const webpack = "webpack@5.114.6";
 
 /** A program of which one part imports the package and another requires it. */
 const mixed: Project["files"] = {
@@ -61,7 +63,7 @@ const runners: readonly Project[] = [
   },
   {
     name: "Jest with ts-jest, CommonJS, moduleResolution node10",
-    packages: [jest, "ts-jest@29.4.15", "typescript@5.9.3", "@types/jest@30.0.0", nodeTypes],
+    packages: [jest, "ts-jest@29.4.16", nodeTenCompiler, "@types/jest@30.0.1", nodeTypes],
     files: {
       "jest.config.js": `module.exports = { preset: "ts-jest" };`,
       "tsconfig.json": json({
@@ -73,7 +75,7 @@ const runners: readonly Project[] = [
   },
   {
     name: "Jest with Babel, import made require",
-    packages: [jest, "@babel/core@7.29.0", "@babel/preset-env@7.29.0"],
+    packages: [jest, "@babel/core@8.1.10", "@babel/preset-env@8.1.5"],
     files: {
       "jest.config.js": "module.exports = {};",
       "babel.config.js": `module.exports = { presets: [["@babel/preset-env", { targets: { node: "current" } }]] };`,
@@ -98,7 +100,7 @@ const runners: readonly Project[] = [
 ];
 
 /** One set of packages, so that CI installs only once. */
-const tools = ["bun@1.5.0", "deno@2.9.6", "esbuild@0.28.2", "vite@8.4.6", "zod@4.6.7"];
+const tools = ["bun@1.5.0", "deno@2.9.11", "esbuild@0.28.2", "vite@8.4.6", "zod@4.7.4"];
 
 /** The permissions that docs/guide/installation.md lists. */
 const runDeno = ["deno", "run", "--no-prompt", "--allow-net", "--allow-env", "--allow-sys"];
@@ -174,7 +176,7 @@ export const ciProjects: readonly Project[] = [
   bundled("vite", { build: { ssr: "app.mjs", outDir: `${bundleDir}/vite` }, ssr: { noExternal: true } }),
 ];
 
-const compilers = ["5.4.5", "5.6.3", "5.9.3", "7.0.2"];
+const compilers = ["5.4.5", "5.6.3", "5.9.3", "6.0.3", "7.1.2"];
 /** `module`, `moduleResolution`, and what the file is. */
 const resolutions = [
   ["commonjs", "node10", "ts"],
@@ -187,8 +189,8 @@ const resolutions = [
 
 const typescript = (version: string): readonly Project[] =>
   resolutions
-    // Version 7 has no node10 any more.
-    .filter(([, resolution]) => !(version.startsWith("7") && resolution === "node10"))
+    // Version 6 deprecates node10, and version 7 does not have it.
+    .filter(([, resolution]) => version.startsWith("5") || resolution !== "node10")
     .map(([module, resolution, ending]) => ({
       name: `TypeScript ${version}, module ${module}, moduleResolution ${resolution}, .${ending}`,
       packages: [`typescript@${version}`, nodeTypes],
@@ -208,17 +210,17 @@ const nestPackages = (versions: readonly string[]): readonly string[] => [
   ...["common", "core", "platform-express", "platform-fastify"].map(
     (part, index) => `@nestjs/${part}@${versions[index]}`,
   ),
-  ...["reflect-metadata@0.2.2", "rxjs@7.8.2", "fastify@5.12.10", "typescript@5.9.3", nodeTypes],
-  ...[jest, "ts-jest@29.4.15", "@types/jest@30.0.0"],
+  ...["reflect-metadata@0.2.2", "rxjs@7.8.2", "fastify@5.12.13", compilerForJest, nodeTypes],
+  ...[jest, "ts-jest@29.4.16", "@types/jest@30.0.1"],
 ];
 const oldestNest = nestPackages(["11.0.5", "11.0.5", "11.0.5", "11.0.5"]);
-const nest11 = nestPackages(["11.2.14", "11.2.14", "11.2.14", "11.2.8"]);
-const nest12 = nestPackages(["12.7.2", "12.7.0", "12.6.3", "12.6.3"]);
+const nest11 = nestPackages(["11.2.15", "11.2.15", "11.2.15", "11.2.12"]);
+const nest12 = nestPackages(["12.9.0", "12.9.0", "12.9.0", "12.7.3"]);
 
-const decoratorConfig = (module: string): string =>
+const decoratorConfig = (module: string, types = ["node"]): string =>
   json({
     compilerOptions: {
-      ...{ module, target: "es2022", strict: true, esModuleInterop: true, skipLibCheck: true },
+      ...{ module, target: "es2022", strict: true, esModuleInterop: true, skipLibCheck: true, types },
       ...{ experimentalDecorators: true, emitDecoratorMetadata: true },
     },
   });
@@ -251,7 +253,7 @@ function frameworks(): readonly Project[] {
       packages: nest11,
       files: {
         "jest.config.js": `module.exports = { preset: "ts-jest" };`,
-        "tsconfig.json": decoratorConfig("commonjs"),
+        "tsconfig.json": decoratorConfig("commonjs", ["node", "jest"]),
         "app.test.ts": `${nestProgram("express")}test("works", main, 60_000);`,
       },
       command: ["jest"],
