@@ -40,7 +40,7 @@ async function installTarball(t: TestContext) {
 async function installGlobally(t: TestContext) {
   for (const source of [await pack(t), `git+${pathToFileURL(repositoryRoot)}`]) {
     const prefix = tempDir(t);
-    await npm(prefix, "install", "--global", `--prefix=${prefix}`, source);
+    await npm(prefix, "install", "--global", "--allow-git=root", `--prefix=${prefix}`, source);
     const command = join(prefix, "bin", "quorate");
     const server = await quorateTarget(command).start();
     t.after(() => server.dispose());
