@@ -69,6 +69,11 @@ export class RunMonitor implements Disposable {
     return this.#timeout;
   }
 
+  /** `false` after disposal. */
+  get isActive(): boolean {
+    return this.#timer !== undefined;
+  }
+
   /** Resolves if the run has not settled {@link stuckRunMs} after its signal aborted. Otherwise it stays pending. */
   get stuck(): Promise<void> {
     return this.#stuck.promise;

@@ -19,7 +19,8 @@ import { warnFor } from "../../sdk/internal/warn.ts";
 import { isUnconfirmed, withUnknownOutcome } from "../errors.ts";
 import { keepTrying } from "../internal/background.ts";
 import { checkClient } from "../internal/check-client.ts";
-import { RunMonitor, toRunTimeoutMs } from "../internal/run-monitor.ts";
+import { runCallback } from "../internal/run-callback.ts";
+import { toRunTimeoutMs } from "../internal/run-monitor.ts";
 import {
   cleanupTimeoutMs,
   hasZeroTimeout,
@@ -112,7 +113,14 @@ export async function runOnce(
       await commitOnce(client, name, lock, txn, describeHolder(client, label));
       isFinished = true;
     };
-    const monitor = new RunMonitor({
+    const context = {
+      get signal() {
+        return lock.signal;
+      },
+      lock,
+      done,
+    };
+    const { settled } = await runCallback(() => body(context), {
       clock: client.clock,
       kind: "once",
       name,
@@ -120,19 +128,9 @@ export async function runOnce(
       timeoutMs,
       abort: (error) => lock.interrupt(error),
       warn: warnFor(client, "QuorateJobWarning"),
+      onStop: (listener) => onAbort(lock.endSignal, listener),
     });
-    onAbort(lock.endSignal, () => monitor.onAborted());
-    try {
-      await body({
-        get signal() {
-          return lock.signal;
-        },
-        lock,
-        done,
-      });
-    } finally {
-      monitor[Symbol.dispose]();
-    }
+    if (settled !== undefined && settled.status !== "returned") throw settled.error;
     if (isFinished) return true;
     lock.throwIfToldToStop();
     await done(client.txn());

@@ -14,10 +14,10 @@ import { checkCallOptions, checkOptions, checkType } from "../../sdk/internal/op
 import { type Warn, warnFor } from "../../sdk/internal/warn.ts";
 import { jobFailingChannel } from "../diagnostics.ts";
 import { Election, type Leadership } from "../election/election.ts";
-import { OwnershipLostError, reasonOf } from "../errors.ts";
+import { reasonOf } from "../errors.ts";
 import { emitFailure } from "../internal/callbacks.ts";
 import { identifyError } from "../internal/describe-failure.ts";
-import { RunMonitor } from "../internal/run-monitor.ts";
+import { runCallback, type Settled, settle } from "../internal/run-callback.ts";
 import { cleanupTimeoutMs, waitForCompletion } from "../internal/waiting.ts";
 import type { RecipeOptions } from "../options.ts";
 import { describeHolder, lenientText } from "../ownership/contenders.ts";
@@ -232,20 +232,19 @@ export class Singleton
     const onClosing = (): void => deadlineSignal.abort(new Error(`job ${this.name} is closing`));
     const listeners = [onAbort(leadership.signal, onLost), onAbort(this.#closing.signal, onClosing)];
     const { signal } = deadlineSignal;
-    const call = async (): Promise<void> => {
+    const call = (): unknown => {
       this.#report("running");
-      try {
-        await this.#body({ signal, leadership });
-      } catch (error) {
-        // An error caused by the abort is not a task failure.
-        if (!isCausedByAbort(signal, error)) throw new BodyFailure(error);
-      }
+      return this.#body({ signal, leadership });
     };
     // A schedule pauses, monitors and records each of its runs instead.
-    const run = this.#scheduler === undefined ? () => this.#supervise(call, leadership, deadlineSignal) : call;
+    const run = (): Promise<Settled<unknown> | undefined> =>
+      this.#scheduler === undefined
+        ? this.#supervise(call, leadership, deadlineSignal)
+        : settle(call, () => abortReasonsOf({ signal, leadership }));
     try {
       const guard = leadership.guard({ label: `job ${this.name}`, interrupt: deadlineSignal.abort });
-      await guard.enter(run).finally(guard.end);
+      const settled = await guard.enter(run).finally(guard.end);
+      if (settled?.status === "failed") throw new BodyFailure(settled.error);
       return deadlineSignal.signal.aborted;
     } finally {
       for (const remove of listeners) remove();
@@ -256,26 +255,33 @@ export class Singleton
 
   /** Calls the task once the job is not paused, stops it at a pause, and records how it ended. */
   async #supervise(
-    call: () => Promise<void>,
+    call: () => unknown,
     leadership: Leadership,
     { signal, abort }: DeadlineSignal,
-  ): Promise<void> {
+  ): Promise<Settled<unknown> | undefined> {
     const { clock } = this.#client;
     using controls = new JobControls(this.#client, this.name, this.#warn);
-    if (!(await controls.untilResumed(signal))) return;
+    if (!(await controls.untilResumed(signal))) return undefined;
     controls.onPaused(() => abort(new Error(`job ${this.name} is paused`)));
-    using monitor = this.#createMonitor();
-    const stopListening = onAbort(signal, () => monitor.onAborted());
     const [startedAt, startMs] = [new Date(clock.wallMs()), clock.nowMs()];
-    const [outcome] = await Promise.allSettled([call()]);
-    stopListening();
-    const error = outcome.status === "rejected" ? identifyError((outcome.reason as BodyFailure).cause) : undefined;
+    const { settled } = await runCallback(call, {
+      clock,
+      kind: "singleton",
+      name: this.name,
+      subject: `job ${this.name}`,
+      timeoutMs: Number.POSITIVE_INFINITY,
+      slowMs: Number.POSITIVE_INFINITY,
+      warn: this.#warn,
+      onStop: (listener) => onAbort(signal, listener),
+      abortReasons: () => abortReasonsOf({ signal, leadership }),
+    });
+    const error = settled?.status === "failed" ? identifyError(settled.error) : undefined;
     if (error !== undefined || !signal.aborted) {
       const start = { startedAt, by: processName(), requestedBy: undefined };
       const durationMs = Math.round(clock.nowMs() - startMs);
       await this.#record({ ...start, state: error === undefined ? "done" : "failed", durationMs, error }, leadership);
     }
-    if (outcome.status === "rejected") throw outcome.reason;
+    return settled;
   }
 
   /** Makes one attempt, because the restart must not wait for it. */
@@ -291,18 +297,6 @@ export class Singleton
       if (leadership.lost === undefined && !this.#client.isClosing)
         this.#warn(`failed to record the result of job ${this.name}: ${reasonOf(error)}`, error);
     }
-  }
-
-  #createMonitor(): RunMonitor {
-    return new RunMonitor({
-      clock: this.#client.clock,
-      kind: "singleton",
-      name: this.name,
-      subject: `job ${this.name}`,
-      timeoutMs: Number.POSITIVE_INFINITY,
-      slowMs: Number.POSITIVE_INFINITY,
-      warn: this.#warn,
-    });
   }
 
   #reportFailure(error: unknown): void {
@@ -324,15 +318,9 @@ class BodyFailure extends Error {
   }
 }
 
-/** Returns whether an error is only a consequence of `signal` aborting. */
-export function isCausedByAbort(signal: AbortSignal, error: unknown): boolean {
-  if (!signal.aborted) return false;
-  for (let current = error; current instanceof Error; current = current.cause) {
-    if (current === signal.reason || current.name === "AbortError" || current instanceof OwnershipLostError)
-      return true;
-  }
-  return false;
-}
+/** The leadership can be lost after the signal has aborted for another reason, and a commit then throws that loss. */
+export const abortReasonsOf = ({ signal, leadership }: SingletonContext): readonly unknown[] =>
+  signal.aborted ? [signal.reason, leadership.lost] : [];
 
 /**
  * Keeps `body` running on one instance at a time. Every instance that calls this function is a standby. When `body`

@@ -3,6 +3,7 @@
 import type { Guard } from "../../sdk/internal/guarded-work.ts";
 import { warn } from "../../sdk/internal/warn.ts";
 import { reasonOf, unconfirmedError, withUnknownOutcome } from "../errors.ts";
+import { resultOf, type Settled, settle } from "../internal/run-callback.ts";
 import type { Ownership } from "./ownership.ts";
 
 /**
@@ -11,31 +12,25 @@ import type { Ownership } from "./ownership.ts";
  */
 export async function runOwning<T>(owned: readonly Ownership[], body: () => Promise<T> | T): Promise<T> {
   const guards: Guard[] = [];
-  let result: PromiseSettledResult<T>;
+  let settled: Settled<T>;
   try {
     for (const one of owned) guards.push(one.guard());
     for (const one of owned) one.throwIfLost();
-    // The releases run outside these scopes, which slow down all promises of the process before Node.js 24.
     const run = guards.reduceRight<typeof body>((inner, guard) => () => guard.enter(inner), body);
-    try {
-      result = { status: "fulfilled", value: await run() };
-    } catch (reason) {
-      result = { status: "rejected", reason };
-    }
+    settled = await settle(run, () => owned.map(({ lost }) => lost));
   } finally {
     for (const release of owned.map(releaseOrWarn)) await release;
     for (const guard of guards) guard.end();
   }
   const ended = owned.find(({ state }) => state === "lost");
   if (ended !== undefined) {
-    if (result.status === "rejected" && !owned.some(({ lost }) => isEcho(result.reason, lost!))) {
-      warnOf(ended, `${ended.name} was lost, and its callback also threw an error`, result.reason);
+    if (settled.status === "failed") {
+      warnOf(ended, `${ended.name} was lost, and its callback also threw an error`, settled.error);
     }
     // The body may have done part or all of its work, so the caller must not assume that nothing happened.
     throw withUnknownOutcome(ended.lost!);
   }
-  if (result.status === "rejected") throw result.reason;
-  return result.value;
+  return resultOf(settled);
 }
 
 /** Returns `result`, through which the application uses `owned` without a callback. Releases them if that is refused. */
@@ -61,14 +56,4 @@ const releaseOrWarn = (owned: Ownership): Promise<void> =>
 
 function warnOf({ session }: Ownership, subject: string, cause: unknown): void {
   warn(session.client, "QuorateLockWarning", `${subject}: ${reasonOf(cause)}`, cause);
-}
-
-/**
- * Returns whether an error is only a consequence of the loss: the signal's abort reason, or a call that it canceled.
- */
-export function isEcho(error: unknown, lost: Error): boolean {
-  for (let current = error; current instanceof Error; current = current.cause) {
-    if (current === lost || current.name === "AbortError") return true;
-  }
-  return false;
 }

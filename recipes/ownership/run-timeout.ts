@@ -5,9 +5,10 @@ import type { CallOptions, Duration } from "../../sdk/index.ts";
 import { checkCallOptions } from "../../sdk/internal/options.ts";
 import { warnFor } from "../../sdk/internal/warn.ts";
 import { reasonOf } from "../errors.ts";
-import { RunMonitor, toRunTimeoutMs } from "../internal/run-monitor.ts";
+import { resultOf, runCallback } from "../internal/run-callback.ts";
+import { toRunTimeoutMs } from "../internal/run-monitor.ts";
 import type { Ownership } from "./ownership.ts";
-import { isEcho, runOwning } from "./run-owning.ts";
+import { runOwning } from "./run-owning.ts";
 
 /** Options of {@link Lockable.runExclusive} and {@link runWithLocks}. `timeout` limits only the wait for the lock. */
 export interface LockRunOptions extends CallOptions {
@@ -32,8 +33,7 @@ export function runWithin<T>(owned: readonly Ownership[], timeoutMs: number, bod
   const warn = warnFor(client, "QuorateLockWarning");
   const subject = `the callback of lock ${first.name}`;
   return runOwning(owned, async () => {
-    // A callback that is abandoned is reported once, because a timer for each would accumulate without limit.
-    using monitor = new RunMonitor({
+    const running = runCallback(body, {
       clock: client.clock,
       kind: "lock",
       name: first.name,
@@ -44,20 +44,20 @@ export function runWithin<T>(owned: readonly Ownership[], timeoutMs: number, bod
         for (const one of owned) one.interrupt(error);
       },
       warn,
+      onStuck: (monitor) => {
+        // It is reported once, because a timer for each abandoned callback would accumulate without limit.
+        monitor[Symbol.dispose]();
+        return true;
+      },
+      onSettled: (settled, timeout) => {
+        if (timeout === undefined || settled.status !== "failed") return;
+        warn(`${subject} threw after its runTimeout: ${reasonOf(settled.error)}`, settled.error);
+      },
     });
-    const call = async (): Promise<T | undefined> => {
-      try {
-        return await body();
-      } catch (error) {
-        if (monitor.timeout === undefined) throw error;
-        if (!isEcho(error, monitor.timeout)) warn(`${subject} threw after its runTimeout: ${reasonOf(error)}`, error);
-        return undefined;
-      }
-    };
     // A callback that hangs may leave nothing else that keeps the process alive until the limit.
-    const result = await keepAliveDuring(Promise.race([call(), monitor.stuck]));
-    // A callback may react to its signal by returning, so its result does not show that it has finished.
-    if (monitor.timeout !== undefined) throw monitor.timeout;
-    return result as T;
+    const { settled, timeout } = await keepAliveDuring(running);
+    if (timeout !== undefined) throw timeout;
+    // Only the time limit leads to an abandoned callback.
+    return resultOf(settled!);
   });
 }

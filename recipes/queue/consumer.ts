@@ -15,7 +15,8 @@ import { reasonOf, SessionLostError } from "../errors.ts";
 import { keepTrying } from "../internal/background.ts";
 import { emitFailure } from "../internal/callbacks.ts";
 import { describeCauses } from "../internal/describe-failure.ts";
-import { RunMonitor, toRunTimeoutMs } from "../internal/run-monitor.ts";
+import { runCallback } from "../internal/run-callback.ts";
+import { toRunTimeoutMs } from "../internal/run-monitor.ts";
 import { WaitDeadline } from "../internal/waiting.ts";
 import { BacklogMonitor, checkIntervalMs } from "./backlog-monitor.ts";
 import type { QueueContext } from "./context.ts";
@@ -271,33 +272,32 @@ export class Consumer<T = string>
   /** Calls the handler. Rejects if it throws, exceeds the time limit, or is left behind because it ignores its signal. */
   async #run(item: QueueItem<T>): Promise<void> {
     const subject = `the handler of item ${item.id} of queue ${this.name}`;
-    const monitor = new RunMonitor({
-      clock: this.#context.client.clock,
+    const { client, warn } = this.#context;
+    let running: Promise<unknown>;
+    const call = (): Promise<unknown> => (running = client.work.within(subject, () => this.#body(item)));
+    const { settled, timeout } = await runCallback(call, {
+      clock: client.clock,
       kind: "queue",
       name: this.name,
       subject,
       timeoutMs: this.#runTimeoutMs,
       abort: (error) => item.timeOut(error),
-      warn: this.#context.warn,
+      warn,
+      onStop: (listener) => item.onAbort(listener),
+      // The item stays claimed until then, so a handler that heeds its signal never overlaps with the next attempt.
+      onStuck: () => this.#leaveBehind(running),
     });
-    const stopListening = item.onAbort(() => monitor.onAborted());
-    const running = this.#context.client.work
-      .within(subject, () => this.#body(item))
-      .finally(() => {
-        stopListening();
-        monitor[Symbol.dispose]();
-      });
-    // The item stays claimed until then, so a handler that heeds its signal never overlaps with the next attempt.
-    const isStuck = await Promise.race([running.then(() => false), monitor.stuck.then(() => true)]).catch((error) => {
-      throw monitor.timeout ?? error;
-    });
-    if (isStuck && Number.isFinite(this.#runTimeoutMs) && this.#stuckHandlers < maxStuckHandlers) {
-      this.#stuckHandlers += 1;
-      const onSettled = (): void => void (this.#stuckHandlers -= 1);
-      running.then(onSettled, onSettled);
-      throw item.signal.reason;
-    }
-    if (isStuck) await running;
-    if (monitor.timeout !== undefined) throw monitor.timeout;
+    if (settled === undefined) throw item.signal.reason;
+    if (timeout !== undefined) throw timeout;
+    if (settled.status !== "returned") throw settled.error;
+  }
+
+  /** Returns whether the worker of a stuck handler may take the next item. */
+  #leaveBehind(handler: Promise<unknown>): boolean {
+    if (!Number.isFinite(this.#runTimeoutMs) || this.#stuckHandlers >= maxStuckHandlers) return false;
+    this.#stuckHandlers += 1;
+    const onSettled = (): void => void (this.#stuckHandlers -= 1);
+    handler.then(onSettled, onSettled);
+    return true;
   }
 }

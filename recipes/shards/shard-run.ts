@@ -16,8 +16,7 @@ import type { Warn } from "../../sdk/internal/warn.ts";
 import { type OwnershipDiagnostics, ownershipChannel } from "../diagnostics.ts";
 import { OwnershipLostError, type OwnershipLostReason } from "../errors.ts";
 import { Condition } from "../internal/condition.ts";
-import { RunMonitor } from "../internal/run-monitor.ts";
-import { isCausedByAbort } from "../jobs/singleton.ts";
+import { runCallback } from "../internal/run-callback.ts";
 import { commitGuarded } from "../ownership/guarded-commit.ts";
 import type { Ownership } from "../ownership/ownership.ts";
 import type { Session } from "../session/session.ts";
@@ -131,7 +130,9 @@ export class ShardRun<State = unknown> {
     const callback = { label, leaseId, isLeadership: true, isJob: true, interrupt: () => this.stop("closing") };
     const guard = client.work.guard(callback);
     const runTask = async (): Promise<void> => {
-      using monitor = new RunMonitor({
+      this.#publish("held");
+      const stopChecking = onAbort(ended, () => this.#check());
+      await runCallback(() => task(this.context), {
         clock: client.clock,
         kind: "shard",
         name: this.#subject,
@@ -140,23 +141,24 @@ export class ShardRun<State = unknown> {
         slowMs: Number.POSITIVE_INFINITY,
         stuckEffect: "Unless it has lost the shard, that cannot move or restart",
         warn,
+        onStop: (listener) => onAbort(signal, listener),
+        abortReasons: () => (signal.aborted ? [signal.reason, this.#lost] : []),
+        onStuck: () => {
+          this.isStuck = true;
+          onStuck();
+          return false;
+        },
+        onSettled: async (settled) => {
+          try {
+            if (settled.status === "failed") onFailure(settled.error);
+          } finally {
+            this.stop("restarting");
+            await Promise.allSettled(this.#callbacks);
+            stopChecking();
+            this.#end("released");
+          }
+        },
       });
-      void monitor.stuck.then(() => {
-        this.isStuck = true;
-        onStuck();
-      });
-      this.#publish("held");
-      const listeners = [onAbort(signal, () => monitor.onAborted()), onAbort(ended, () => this.#check())];
-      try {
-        await task(this.context);
-      } catch (error) {
-        if (!isCausedByAbort(signal, error)) onFailure(error);
-      } finally {
-        this.stop("restarting");
-        await Promise.allSettled(this.#callbacks);
-        for (const remove of listeners) remove();
-        this.#end("released");
-      }
     };
     await guard.enter(runTask).finally(guard.end);
   }
