@@ -1,7 +1,6 @@
 // OpenTelemetry spans for calls and locks. The caller passes in the API module, because spans are exported only through
 // the copy that the program's exporters are registered with. Call spans follow the RPC semantic conventions.
 
-import { AsyncLocalStorage } from "node:async_hooks";
 import { globalClock } from "../../lib/time/global-clock.ts";
 import type { CallDiagnostics } from "../../sdk/for-recipes.ts";
 import { detachedWork, runDetached } from "../../sdk/internal/async-context.ts";
@@ -64,7 +63,6 @@ export function traceSpans(
   const { trace, context, SpanKind, SpanStatusCode } = openTelemetry;
   const tracer = trace.getTracer("quorate");
   const held = new Map<string, Span>();
-  const detached = (detachedWork.storage ??= new AsyncLocalStorage());
   const activeSpan = (): unknown => trace.getSpan(context.active() as never);
   // Detached work inherits the span in which this package was loaded, if there was one.
   const inheritedSpan = runDetached(activeSpan);
@@ -81,7 +79,7 @@ export function traceSpans(
   };
 
   const onCall = (call: CallDiagnostics): void => {
-    if (detached.getStore() && [undefined, inheritedSpan].includes(activeSpan())) return;
+    if (detachedWork.getStore() && [undefined, inheritedSpan].includes(activeSpan())) return;
     const endMs = globalClock.wallMs();
     const span = start(call.method.slice(1), SpanKind.CLIENT, endMs - call.durationMs, attributesOf(call));
     if (call.error !== undefined) fail(span, call.error);

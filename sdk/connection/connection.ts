@@ -252,8 +252,8 @@ export class Connection {
   /** Destroys the connection. Open calls fail with `cause`, asynchronously. */
   destroy(cause: CallFailure): void {
     this.#closeCause ??= cause;
-    // The caller may be running inside Node's HTTP/2 read callback, where closing streams can crash Node 20 with a
-    // use-after-free. The session is therefore left alone until the socket has closed, or until the next turn.
+    // The caller may be running inside Node's HTTP/2 read callback, which must not free the streams that it is
+    // still reading. The session is therefore left alone until the socket has closed, or until the next turn.
     const endCalls = (): void => {
       this.#reportClose();
       for (const call of [...this.#calls.keys()]) {

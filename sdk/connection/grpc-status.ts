@@ -84,7 +84,7 @@ export const streamEnded = (): CallFailure =>
 // RESOURCE_EXHAUSTED, although the request was applied. Only the text and the trailers show where a status came from.
 // The texts below are those of the pinned grpc-js version.
 const unsentText = /^(No connection established|Channel closed before call started)/;
-/** On Node.js 24, a refusal fails the write of the request first. */
+/** A refusal fails the write first if the request is still being sent. */
 const refusedText = /^(Stream refused by server|Write error: Stream closed with error code NGHTTP2_REFUSED_STREAM)$/;
 const sizeLimitText = /^(Received message (larger than|that decompresses)|Attempted to send message with a size)/;
 const malformedText =

@@ -161,7 +161,7 @@ export function checkTls(options: TlsOptions): void {
     );
   }
   try {
-    // Without `ca`, Node.js 20 parses all its root certificates, which a client with `caFile` never needs.
+    // Without `ca`, Node.js parses all its root certificates, which a client with `caFile` never needs.
     createSecureContext({ ca: [], ...secureContextOptions(options) });
     checkKeyPair(options);
   } catch (cause) {

@@ -1,30 +1,26 @@
 // Keeps the `AsyncLocalStorage` contexts of callers apart. A promise restores the context of the code that awaits it, but
 // a stored callback inherits that of its trigger, and shared work that of its first caller.
 
-import type { AsyncLocalStorage } from "node:async_hooks";
+import { AsyncLocalStorage } from "node:async_hooks";
 import { EventEmitter } from "node:events";
 import { bindContext } from "../../lib/async/bind-context.ts";
 import { sharedState } from "./copies.ts";
 
-/** Marks the work of {@link runDetached}. Only `traceSpans` creates the storage, which slows down promises before Node.js 24. */
-export const detachedWork = sharedState(globalThis, "detached work", (): { storage?: AsyncLocalStorage<true> } => ({}));
+/** Marks the work of {@link runDetached}, which `traceSpans` omits. */
+export const detachedWork = sharedState(globalThis, "detached work", () => new AsyncLocalStorage<true>());
+
+/** Marks the application's code that a shutdown waits for. Only guarded-work.ts reads its values. */
+export const runningWork = sharedState(globalThis, "running work", () => new AsyncLocalStorage<unknown>());
 
 /**
  * Starts work that callers share, in the context in which this package was loaded. Each start has a resource of its own,
  * because `enterWith` modifies the current one.
  */
-export const runDetached = bindContext(
-  <T>(start: () => T): T =>
-    bindContext(() => (detachedWork.storage ? detachedWork.storage.run(true, start) : start()))(),
-);
-
-/** The storages that currently mark running work; see guarded-work.ts. */
-export const workStorages = () => sharedState(globalThis, "work storages", () => new Set<AsyncLocalStorage<unknown>>());
+export const runDetached = bindContext(<T>(start: () => T): T => bindContext(() => detachedWork.run(true, start))());
 
 /** Like {@link bindContext}, but a listener is no part of the work that added it, so its `close()` waits for that work. */
 export function bindListener<Args extends unknown[], T>(listener: (...args: Args) => T): (...args: Args) => T {
-  const storage = [...workStorages()].find((one) => one.getStore() !== undefined);
-  return storage === undefined ? bindContext(listener) : storage.run(undefined, () => bindListener(listener));
+  return runningWork.run(undefined, () => bindContext(listener));
 }
 
 type Listener = (...args: unknown[]) => void;

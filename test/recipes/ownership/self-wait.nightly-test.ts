@@ -1,5 +1,5 @@
 // A caller that waits for a lock that its own client holds is told so.
-// `AsyncLocalStorage` is not used to detect nesting: it cannot see `acquire`, and slows every promise on Node.js 22.
+// `AsyncLocalStorage` is not used to detect nesting, because it cannot see `acquire`.
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { test } from "node:test";

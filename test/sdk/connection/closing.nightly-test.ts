@@ -1,5 +1,5 @@
-// Closing a client from a response callback must not crash the process. Node 20 could free HTTP/2 streams that it was
-// still reading.
+// Closing a client from a response callback must not crash the process. Node.js is then still reading its HTTP/2
+// streams.
 import assert from "node:assert/strict";
 import { join } from "node:path";
 import { test } from "node:test";

@@ -1,5 +1,4 @@
 // A simulated application process with one SDK client, and the interface of the workloads that run in it.
-import { AsyncLocalStorage } from "node:async_hooks";
 import { syncBuiltinESMExports } from "node:module";
 import os from "node:os";
 import type { SeededRandom } from "../../../../lib/seeded-random.ts";
@@ -43,12 +42,6 @@ export async function runIsolated(
   scenario: () => Promise<void>,
   onWarning = cluster.trace.line.bind(cluster.trace),
 ) {
-  const storages = new Set<AsyncLocalStorage<unknown>>();
-  const { run } = AsyncLocalStorage.prototype;
-  function recordAndRun(this: AsyncLocalStorage<unknown>, ...args: Parameters<typeof run>): unknown {
-    storages.add(this);
-    return run.apply(this, args);
-  }
   const replacements = [
     // Recipes store these two, and their lengths affect when a member starts a new WAL segment.
     [process, "pid", 1],
@@ -57,7 +50,6 @@ export async function runIsolated(
     // A crashed client would keep the real process alive forever.
     [sharedProcessRef, "hold", () => ({ cancel: () => undefined })],
     [globalClock, "setTimer", () => ({ cancel: () => undefined })],
-    [AsyncLocalStorage.prototype, "run", recordAndRun],
   ] as const;
   const originals = replacements.map(([object, name]) => [object, name, Reflect.get(object, name)] as const);
   const install = (values: typeof originals): void => {
@@ -70,9 +62,6 @@ export async function runIsolated(
     return await cluster.run(scenario);
   } finally {
     install(originals);
-    // The callbacks of a crashed client never return. Before Node.js 24, each storage that stays enabled slows down
-    // every promise of the later runs.
-    for (const storage of storages) storage.disable();
   }
 }
 
