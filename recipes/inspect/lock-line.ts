@@ -30,15 +30,15 @@ export const useOfValue = (value: string): Exclude<LockUse, "sharedLock" | "sema
 
 export const isElected = (use: LockUse): boolean => use === "election" || use === "singleton" || use === "schedule";
 
-/** Returns `undefined` for data, and for the keys of nested names. `sharedPermits` is the limit in `<name>/permits`. */
-export function toLockEntry(name: string, kv: KeyValue<Uint8Array>, sharedPermits?: number): LockEntry | undefined {
+/** Returns `undefined` for data, and for the keys of nested names. */
+export function toLockEntry(name: string, kv: KeyValue<Uint8Array>): LockEntry | undefined {
   const { key, leaseId, createRevision: token } = kv;
   const isFlat = key === name && leaseId !== 0n && isFlatLock(name);
   const kind = isFlat ? "mutex" : kindOf(name, kv);
   if (kind === undefined) return undefined;
   const value = lenientText.decode(kv.value);
   const use = isFlat ? "lock" : kind === "mutex" ? useOfValue(value) : kind === "permit" ? "semaphore" : "sharedLock";
-  return { ...demandOf(kind, kv.value, sharedPermits), key, leaseId, token, info: parseHolder(value), use, value };
+  return { ...demandOf(kind, kv.value), key, leaseId, token, info: parseHolder(value), use, value };
 }
 
 /** Returns one line, or none if the name is free. A lock that is a single key excludes no other, so it is a further line. */
@@ -67,10 +67,9 @@ export function formerEntries(
   name: string,
   line: LockLine | undefined,
   deletions: readonly { readonly revision: bigint; readonly last: KeyValue<Uint8Array> | undefined }[],
-  sharedPermits: number | undefined,
 ): readonly FormerEntry[] {
   const former = deletions.flatMap(({ revision, last }) => {
-    const entry = last && toLockEntry(name, last, sharedPermits);
+    const entry = last && toLockEntry(name, last);
     return entry === undefined ? [] : [{ ...entry, untilRevision: Number(revision) }];
   });
   const present = line === undefined ? [] : [...line.holders, ...line.waiters];

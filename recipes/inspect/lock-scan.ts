@@ -6,7 +6,6 @@ import { ignoreDenial, type LeaseInfo } from "../../sdk/for-recipes.ts";
 import { bytesCodec, type Client, type Key, type KeyValue, type Op, op, QuorateError } from "../../sdk/index.ts";
 import { queuePrefix } from "../ownership/contenders.ts";
 import { kindOf, mayContend } from "../ownership/lock-kinds.ts";
-import { decodeSharedLimit, sharedLimitKey } from "../ownership/permit-limit.ts";
 import type { KeyWithLease } from "../ownership/waiter-spec.ts";
 import { classifyKey, isFlatLock, type RecipeKey } from "./key-classifier.ts";
 import { listBelow, listKeyLeases } from "./key-leases.ts";
@@ -28,8 +27,6 @@ export interface LeaseScan extends LockScan {
 export interface NameRead extends LockScan {
   /** The keys under the name that were listed, including data and nested names. */
   readonly keys: readonly KeyWithLease[];
-  /** The limit that some clients of a semaphore store even while it is unused. */
-  readonly sharedPermits: number | undefined;
 }
 
 /** The keys that may be contenders, by name. */
@@ -97,13 +94,10 @@ export async function readLock(
   const listed = [...keys, ...(flat?.keys ?? [])].filter((info) => isCandidate(name, info));
   const byLease = isTruncated ? await scanLeases(client, signal).catch(ignoreDenial) : undefined;
   const candidates = [...listed.map(({ keyBytes }) => keyBytes), ...(byLease?.candidates.get(name) ?? [])];
-  const hasSharedLimit = keys.some(({ key }) => key === sharedLimitKey(name));
-  const shared = hasSharedLimit ? await client.kv.get(sharedLimitKey(name), { codec: bytesCodec, signal }) : undefined;
   return {
     locks: await readLines(client, new Map([[name, candidates]]), signal),
     isTruncated: isTruncated && (byLease === undefined || byLease.isTruncated || byLease.denial !== undefined),
     keys,
-    sharedPermits: decodeSharedLimit(shared?.value)?.permits,
   };
 }
 
@@ -187,19 +181,12 @@ async function readLines(
     signal,
   );
   const found = wanted.flatMap(({ name }, index) => (values[index] === undefined ? [] : [{ name, kv: values[index] }]));
-  const needsShared = ({ name, kv }: (typeof found)[number]): boolean => {
-    const entry = toLockEntry(name, kv);
-    return entry?.kind === "permit" && entry.permits === undefined;
-  };
-  const semaphores = [...new Set(found.filter(needsShared).map(({ name }) => name))];
-  const limits = await readValues(client, semaphores.map(sharedLimitKey), signal);
-  const shared = new Map(semaphores.map((name, index) => [name, decodeSharedLimit(limits[index]?.value)?.permits]));
   return [...Map.groupBy(found, ({ name }) => name)].flatMap(([name, group]) => {
     // A key can have been found in two ways.
     const distinct = new Map(group.map(({ kv }) => [`${kv.createRevision} ${kv.key}`, kv]));
     return toLockLines(
       name,
-      [...distinct.values()].flatMap((kv) => toLockEntry(name, kv, shared.get(name)) ?? []),
+      [...distinct.values()].flatMap((kv) => toLockEntry(name, kv) ?? []),
     );
   });
 }

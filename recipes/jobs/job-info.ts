@@ -15,7 +15,6 @@ import {
   type JobOrder,
   type JobResult,
   jobKeys,
-  maxResults,
   type RunStart,
 } from "./job-records.ts";
 import {
@@ -94,7 +93,7 @@ export async function readJob(client: Client, name: string, signal: AbortSignal)
   const instances = candidates.map(toInstance);
   const leader = leading && instances[0];
   const pause = pauseText === undefined ? undefined : decodeOrder(pauseText);
-  const results = withLastSlot(history?.results ?? [], record);
+  const results = history?.results ?? [];
   const info: JobInfo = {
     name,
     kind,
@@ -122,16 +121,6 @@ export async function readJob(client: Client, name: string, signal: AbortSignal)
 function afterPause(record: ScheduleRecord, resumedText: string | undefined, nowMs: number): ScheduleRecord {
   const resumedMs = decodePeriod(resumedText ?? "")?.resumedAt.getTime() ?? 0;
   return { ...record, since: new Date(Math.max(positionOf(record).getTime(), Math.min(resumedMs, nowMs))) };
-}
-
-/** A leader whose SDK keeps no history leaves its last result only in the record. */
-function withLastSlot(results: readonly JobResult[], { run }: ScheduleRecord): readonly JobResult[] {
-  if (run?.finishedAt === undefined || run.state === "running") return results;
-  const { state, startedAt, finishedAt, by } = run;
-  if (results.some((result) => result.startedAt >= startedAt)) return results;
-  const durationMs = finishedAt.getTime() - startedAt.getTime();
-  const result = { state, startedAt, durationMs, by, requestedBy: undefined, error: undefined };
-  return [result, ...results].slice(0, maxResults);
 }
 
 const toInstance = (candidate: Contender): JobInstance => ({

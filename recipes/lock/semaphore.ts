@@ -4,29 +4,14 @@
 // widens that range. Each key also holds its contender's limit; see permit-limit.ts.
 
 import { inspect } from "node:util";
-import {
-  bytesCodec,
-  type CallOptions,
-  type Client,
-  compare,
-  InvalidArgumentError,
-  type KeyValue,
-  op,
-  QuorateError,
-} from "../../sdk/index.ts";
+import { type CallOptions, type Client, InvalidArgumentError, type KeyValue, QuorateError } from "../../sdk/index.ts";
 import { checkOptions } from "../../sdk/internal/options.ts";
 import type { WaitDeadline } from "../internal/waiting.ts";
 import type { Claim } from "../ownership/acquire.ts";
 import { describeHolder, type LockContender, toLockContender, uniquePart } from "../ownership/contenders.ts";
 import { isPermit, otherKindsOf, permitsPrefix } from "../ownership/lock-kinds.ts";
 import { readLockState } from "../ownership/lock-state.ts";
-import {
-  areCompatible,
-  decodeLimit,
-  decodeSharedLimit,
-  type PermitLimit,
-  sharedLimitKey,
-} from "../ownership/permit-limit.ts";
+import { areCompatible, decodeLimit, type PermitLimit } from "../ownership/permit-limit.ts";
 import { readOldest } from "../ownership/queue-entry.ts";
 import { retryInSession } from "../ownership/session-retry.ts";
 import type { Session } from "../session/session.ts";
@@ -132,25 +117,18 @@ export class Semaphore extends Lockable {
 
   /**
    * Joining checks the limits too, but by then the key of a misconfigured caller exists, and would make correct callers
-   * behind it fail. This also covers the contenders whose limit is in the shared key, and deletes that key once unused.
+   * behind it fail.
    */
   async #checkBeforeJoining(session: Session, deadline: WaitDeadline): Promise<void> {
-    const holders = { prefix: permitsPrefix(this.name) };
-    const key = sharedLimitKey(this.name);
-    const read = this.#sessions.client.txn().then(readOldest(holders), op.get(key, { codec: bytesCodec }));
+    const read = this.#sessions.client.txn().then(readOldest({ prefix: permitsPrefix(this.name) }));
     const { responses } = await retryInSession(session, deadline, (signal) => read.commit({ signal }));
-    const { items } = responses[0]!;
-    const shared = decodeSharedLimit(responses[1]?.value);
-    this.#checkLimits(items, shared);
-    if (shared === undefined || items.length > 0) return;
-    const cleanup = this.#sessions.client.txn().if(compare(holders).missing()).then(op.delete(key));
-    await retryInSession(session, deadline, (signal) => cleanup.commit({ signal }));
+    this.#checkLimits(responses[0]!.items);
   }
 
   /** If contenders disagreed, there could be more holders than some of them allow. */
-  #checkLimits(keys: readonly KeyValue<Uint8Array>[], shared?: PermitLimit): void {
+  #checkLimits(keys: readonly KeyValue<Uint8Array>[]): void {
     for (const kv of keys) {
-      const other = isPermit(this.name, kv) ? (decodeLimit(kv.value) ?? shared) : undefined;
+      const other = isPermit(this.name, kv) ? decodeLimit(kv.value) : undefined;
       if (other === undefined || areCompatible(this.#limit, other)) continue;
       throw new QuorateError(
         "CONFLICT",

@@ -37,7 +37,7 @@ export function splitLine<T extends Demand>(line: readonly T[]): Line<T> {
 const capacityOf = ({ kind, permits }: Demand): number => (kind === "read" ? Number.POSITIVE_INFINITY : (permits ?? 1));
 
 /** `otherPermits` applies to a contender of a semaphore whose value has no limit. */
-export const demandOf = (kind: LockKind, value: Uint8Array, otherPermits: number | undefined): Demand => ({
+export const demandOf = (kind: LockKind, value: Uint8Array, otherPermits?: number): Demand => ({
   kind,
   permits: kind === "permit" ? (decodeLimit(value)?.permits ?? otherPermits) : undefined,
 });

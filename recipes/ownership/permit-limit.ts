@@ -17,19 +17,9 @@ export const areCompatible = (a: PermitLimit, b: PermitLimit): boolean =>
 
 const decoder = new TextDecoder();
 
-/** Returns `undefined` if the contender's client keeps the limit in the key `<name>/permits` instead. */
+/** Returns `undefined` for a contender of another library, which stores no limit in its key. */
 export function decodeLimit(value: Uint8Array): PermitLimit | undefined {
   const { permits, previousPermits } = parseFields(decoder.decode(value));
   if (typeof permits !== "number" || !Number.isInteger(permits) || permits < 1) return undefined;
   return { permits, previousPermits: typeof previousPermits === "number" ? previousPermits : undefined };
-}
-
-/** Returns the key in which other client libraries and earlier versions of this one store the limit. It has no lease. */
-export const sharedLimitKey = (name: string): string => `${name}/permits`;
-
-/** Decodes the value of {@link sharedLimitKey}, a big-endian int32. Returns `undefined` for any other value. */
-export function decodeSharedLimit(value: Uint8Array | undefined): PermitLimit | undefined {
-  if (value?.byteLength !== 4) return undefined;
-  const permits = new DataView(value.buffer, value.byteOffset).getInt32(0);
-  return permits > 0 ? { permits, previousPermits: undefined } : undefined;
 }

@@ -4,23 +4,22 @@ import { splitHostPort } from "../../../lib/net/host-port.ts";
 import { sharedState } from "../../../sdk/internal/copies.ts";
 import type { ServiceIdentity } from "../records/endpoint-record.ts";
 
-const maxEntries = 30_000;
+const maxEntries = 20_000;
 const entries = (): Set<string> => sharedState(globalThis, "ownServices", () => new Set<string>());
 
-/** A caller names the key and the cluster only if it knows them. */
-export type PartialIdentity = Pick<ServiceIdentity, "service"> & {
-  readonly [Name in "key" | "cluster"]?: string | undefined;
-};
+/** A caller names the cluster only if it knows it. */
+export type CalledService = Pick<ServiceIdentity, "key" | "cluster">;
 
-const entryOf = ({ service, key, cluster }: PartialIdentity, address: string): string =>
-  `${splitHostPort(address).port ?? address} ${key === undefined ? service : JSON.stringify([key, cluster])}`;
+const entryOf = ({ key, cluster }: CalledService, address: string): string =>
+  `${splitHostPort(address).port ?? address} ${JSON.stringify([key, cluster])}`;
 
-export function addOwnService({ service, key, cluster }: ServiceIdentity, address: string): void {
+export function addOwnService(identity: CalledService, address: string): void {
   const own = entries();
-  for (const identity of [{ service }, { service, key }, { service, key, cluster }]) {
-    if (own.add(entryOf(identity, address)).size > maxEntries) own.delete(own.values().next().value!);
+  for (const cluster of [undefined, identity.cluster]) {
+    if (own.add(entryOf({ key: identity.key, cluster }, address)).size > maxEntries)
+      own.delete(own.values().next().value!);
   }
 }
 
-export const isOwnService = (identity: PartialIdentity, address: string): boolean =>
+export const isOwnService = (identity: CalledService, address: string): boolean =>
   entries().has(entryOf(identity, address));

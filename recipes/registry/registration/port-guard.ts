@@ -11,7 +11,7 @@ import { sharedState } from "../../../sdk/internal/copies.ts";
 import { formatDestination } from "../calls/destination.ts";
 import { intentHeader, rejectionHeader, rejectionReason } from "../calls/intended-instance.ts";
 import { identityOf, type LocatedScope, portsOf } from "../records/endpoint-record.ts";
-import { isOwnService, type PartialIdentity } from "./own-services.ts";
+import { type CalledService, isOwnService } from "./own-services.ts";
 
 /** By then, the registration of a crashed process has expired, unless its TTL is far above the default. */
 const guardMs = 60_000;
@@ -64,9 +64,11 @@ class PortGuard {
 
   isForPredecessor(intent: string, socket: Socket): boolean {
     const fields = Object.fromEntries(new URLSearchParams(intent));
-    const { service = "", key, cluster, address = "", to = "", since, lease = "" } = fields;
+    const { key, cluster, address = "", to = "", since, lease = "" } = fields;
+    // Without a key, the header names no registration, so the call is treated like one that has no header.
+    if (key === undefined) return false;
     if (Number(since) >= this.#startMs || this.#renewed.has(lease)) return false;
-    const identity = { service, key, cluster };
+    const identity = { key, cluster };
     // A request that was sent to another address has been forwarded here on purpose.
     const claims = [...this.claims].filter((claim) => this.#addressesOf(claim, socket).includes(to));
     if (claims.length === 0 || claims.some((claim) => isClaimed(claim, identity))) return false;
@@ -98,8 +100,7 @@ class PortGuard {
   }
 }
 
-function isClaimed({ client, name }: Claim, { service, key, cluster }: PartialIdentity): boolean {
-  if (key === undefined) return service === name;
+function isClaimed({ client, name }: Claim, { key, cluster }: CalledService): boolean {
   const own = identityOf(client, name);
   return key === own.key && (cluster === undefined || own.cluster === undefined || cluster === own.cluster);
 }

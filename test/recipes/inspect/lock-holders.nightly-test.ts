@@ -118,18 +118,6 @@ testEachStore("every tool shows a holder whose key has lost its lease", async ({
   await assertViews(client, "jobs", [["0"], [second.id.toString(16)]], "an overwrite");
 });
 
-testEachStore("a permit without a limit of its own has the shared limit", async ({ endpoint }) => {
-  await using client = await connect({ endpoints: endpoint, ...lenientLiveness });
-  await client.kv.put("pool/permits", "\0\0\0\x02");
-  const ids: string[] = [];
-  for (const key of ["c", "b", "a"]) {
-    const { id } = await client.lease.grant({ ttl: "5m" });
-    await client.kv.put(`pool/holders/${key}`, "", { leaseId: id });
-    ids.push(id.toString(16));
-  }
-  await assertViews(client, "pool", [ids.slice(0, 2), ids.slice(2)], "three foreign permits");
-});
-
 /** Adds a contender as etcdctl does, and returns its lease ID. */
 async function contend(client: Client, name: string, value = ""): Promise<string> {
   const { id } = await client.lease.grant({ ttl: "5m" });

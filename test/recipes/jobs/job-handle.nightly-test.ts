@@ -392,23 +392,6 @@ simulate("ten minutes without a failure end the consecutive failures of a single
   assert.match(await registry.metrics(), /job_repeated_failures_total\{kind="singleton"\} 0\n/);
 });
 
-simulate("a result that only the schedule's record has ends the failures of its history", async (world) => {
-  const client = await world.connect();
-  const job = startSchedule(client, "report", everySecond, () => assert.fail()).on("failure", () => undefined);
-  await waitFor(
-    "two failures",
-    async () => (await new JobHandle(client, "report").inspect())?.consecutiveFailures === 2,
-  );
-  await job.close();
-  await sleep(5000);
-  // What the leader writes after a rollback to an SDK that keeps no history.
-  const record = JSON.parse((await client.kv.get("report"))!.value);
-  const [startedAt, finishedAt] = [500, 0].map((agoMs) => new Date(client.clock.wallMs() - agoMs));
-  await client.kv.put("report", JSON.stringify({ ...record, outcome: "done", startedAt, finishedAt }));
-  const { results, consecutiveFailures } = (await new JobHandle(client, "report").inspect())!;
-  assert.deepEqual([results.map(({ state }) => state), consecutiveFailures], [["done", "failed", "failed"], 0]);
-});
-
 simulate("a command whose write gets no response in time rejects with a timeout", async (world) => {
   const [worker, operator] = [await world.connect(), await world.start()];
   await using _job = startSchedule(worker, "report", yearly, () => undefined);

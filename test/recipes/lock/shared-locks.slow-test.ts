@@ -100,17 +100,15 @@ eachTarget((world) => {
     assert.deepEqual(await keysBelow(client, prefix), []);
   });
 
-  test("a limit in the key <name>/permits applies while its client holds a permit, and is then deleted", async () => {
+  test("a holder without a limit of its own takes a permit, and data under the name does not", async () => {
     const client = await world.connect();
     const name = `${world.prefix()}exports`;
-    const session = await openSession(client, { ttl: "60s" });
+    await using session = await openSession(client, { ttl: "60s" });
     await client.kv.put(`${name}/permits`, Uint8Array.of(0, 0, 0, 1), { codec: bytesCodec });
     await client.kv.put(`${name}/holders/other`, "", { leaseId: session.id });
-    await assert.rejects(new Semaphore(client, name, { permits: 2 }).acquire(), /has 1 permits, not 2/);
     assert.equal(await new Semaphore(client, name, { permits: 1 }).tryAcquire(), undefined);
-    await session.close();
     await new Semaphore(client, name, { permits: 2 }).runExclusive(() => undefined);
-    assert.deepEqual(await keysBelow(client, `${name}/`), []);
+    assert.deepEqual(await keysBelow(client, `${name}/`), [`${name}/permits`, `${name}/holders/other`]);
   });
 
   test("a guarded transaction can have 128 puts, and more than 128 locks are rejected at once", async () => {

@@ -77,7 +77,7 @@ const requests: Record<string, RequestInit> = {
   "100-continue": { method: "POST", body: "payment", headers: { expect: "100-continue" } },
   "other expectation": { headers: { expect: "other" } },
   upgrade: { headers: { connection: "upgrade", upgrade: "websocket" } },
-  "forwarded header": { headers: { "quorate-instance": "service=gateway&to=10.0.0.1:80&since=0" } },
+  "forwarded header": { headers: { "quorate-instance": "key=services/gateway/&to=10.0.0.1:80&since=0" } },
 };
 
 const respond =
@@ -172,7 +172,7 @@ eachTarget((world) => {
       const connector = () => registry.createConnector({ namePrefix: prefix, strategy: inOrder });
       for (const chunks of [[], chunksOf(1, 7), chunksOf(30, 30_000)]) {
         const expected = `200 ${Buffer.concat(chunks)}`;
-        for (const headers of [{}, { "Quorate-Instance": "service=gateway&to=10.0.0.1:80&since=0" }]) {
+        for (const headers of [{}, { "Quorate-Instance": "key=services/gateway/&to=10.0.0.1:80&since=0" }]) {
           await using first = connector();
           // The second request reuses the connection.
           for (const _ of [1, 2])
@@ -222,12 +222,14 @@ eachTarget((world) => {
     assert.equal(await statusOf({ endpoints: cluster.endpoint }), true);
     await put("mailer", 1);
     assert.equal(await statusOf({ endpoints: endpoint, namespace: "services/", servicePrefix: "none" }, true), 200);
-    // A caller of an earlier release names neither.
-    const intentFor = (service: string) => ({
-      "quorate-instance": String(new URLSearchParams({ service, address, to: address, since: "1", lease: "1" })),
+    const intentWith = (fields: object) => ({
+      "quorate-instance": String(new URLSearchParams({ ...fields, address, to: address, since: "1", lease: "1" })),
     });
-    assert.equal(await send(`http://${address}`, { headers: intentFor(`${prefix}mailer`) }), "200 mailer");
-    assert.equal(await send(`http://${address}`, { headers: intentFor("other") }), "421 ");
+    // A caller may not know the cluster yet.
+    const ownKey = `services/${prefix}mailer/`;
+    assert.equal(await send(`http://${address}`, { headers: intentWith({ key: ownKey }) }), "200 mailer");
+    assert.equal(await send(`http://${address}`, { headers: intentWith({ key: "services/other/" }) }), "421 ");
+    assert.equal(await send(`http://${address}`, { headers: intentWith({}) }), "200 mailer");
   });
 
   /** Each registers a gRPC server that listens on `port`. */

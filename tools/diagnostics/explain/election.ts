@@ -16,9 +16,9 @@ import { readFormer, readLine } from "./wait-queue.ts";
 /** Returns `undefined` if a lock holds the name, or if no election has used it recently. */
 export async function explainElection(context: ExplainContext): Promise<Explanation | undefined> {
   const { client, name, signal } = context;
-  const { line, sharedPermits, truncation } = await readLine(context);
+  const { line, truncation } = await readLine(context);
   if (line !== undefined && !isElected(line.use)) return undefined;
-  const { former, remarks } = await readFormer(context, line, sharedPermits);
+  const { former, remarks } = await readFormer(context, line);
   const left = former.filter(({ use }) => isElected(use));
   if (line === undefined && left.length + truncation.length === 0) return undefined;
   const use = line?.use ?? left.find((entry) => entry.use !== "election")?.use;

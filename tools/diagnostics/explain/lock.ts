@@ -18,9 +18,9 @@ import { readFormer, readLine } from "./wait-queue.ts";
 /** Returns `undefined` if no lock has used the name recently. */
 export async function explainLock(context: ExplainContext): Promise<Explanation | undefined> {
   const { name } = context;
-  const { line, keys, sharedPermits, truncation } = await readLine(context);
+  const { line, keys, truncation } = await readLine(context);
   if (line !== undefined && isElected(line.use) && !line.isMixed) return undefined;
-  const { former, remarks } = await readFormer(context, line, sharedPermits);
+  const { former, remarks } = await readFormer(context, line);
   if (line === undefined && (former[0]?.use === "singleton" || former[0]?.use === "schedule")) return undefined;
   const past = former.filter(({ use }) => !isElected(use));
   const waiters = line?.waiters.map((waiter) => participantOf("waiting", waiter)) ?? [];
@@ -30,7 +30,7 @@ export async function explainLock(context: ExplainContext): Promise<Explanation 
       return index < maxListed ? withLease(participant, context) : participant;
     }),
   );
-  const kind = kindFindings(name, line, sharedPermits);
+  const kind = kindFindings(name, line);
   if (line === undefined && past.length + kind.length + truncation.length === 0) return undefined;
   const left = past.map((entry) => ({ ...participantOf("past", entry), untilRevision: entry.untilRevision }));
   const earlier = left.filter((_, index) => past[index]!.hasHeld);
@@ -51,7 +51,7 @@ export async function explainLock(context: ExplainContext): Promise<Explanation 
 }
 
 /** Describes the lock's type, unless it is a mutex. */
-function kindFindings(name: string, line: LockLine | undefined, sharedPermits: number | undefined): readonly Finding[] {
+function kindFindings(name: string, line: LockLine | undefined): readonly Finding[] {
   // During a deploy that changes the type, the counts of no single type would explain who waits.
   if (line?.isMixed) return [finding("note", "lock.mixed", { name })];
   const taken = line?.holders.length ?? 0;
@@ -60,7 +60,7 @@ function kindFindings(name: string, line: LockLine | undefined, sharedPermits: n
     const writers = line.holders[0]?.kind === "write" ? 1 : 0;
     return [finding("note", "lock.readWrite", { name, readers: taken - writers, writers, waiters })];
   }
-  const permits = line === undefined ? sharedPermits : line.permits;
+  const permits = line?.permits;
   return permits === undefined ? [] : [finding("note", "lock.semaphore", { name, taken, permits, waiters })];
 }
 
