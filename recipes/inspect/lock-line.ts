@@ -1,10 +1,11 @@
 // Describes a lock, election or semaphore from the keys and values of its contenders.
 
-import type { KeyValue } from "../../sdk/index.ts";
+import type { KeyInfo, KeyValue } from "../../sdk/index.ts";
 import { jobOf, type LockContender, lenientText, parseHolder } from "../ownership/contenders.ts";
-import { kindOf } from "../ownership/lock-kinds.ts";
+import { kindOf, type LockKind } from "../ownership/lock-kinds.ts";
 import { type Demand, demandOf, type Line, splitLine } from "../ownership/lock-state.ts";
-import { isFlatLock } from "./key-classifier.ts";
+import { type KeyWithLease } from "../ownership/waiter-spec.ts";
+import { classifyKey } from "./key-classifier.ts";
 
 /** The recipe that a contender's key belongs to. */
 export type LockUse = "lock" | "election" | "singleton" | "schedule" | "sharedLock" | "semaphore";
@@ -30,14 +31,27 @@ export const useOfValue = (value: string): Exclude<LockUse, "sharedLock" | "sema
 
 export const isElected = (use: LockUse): boolean => use === "election" || use === "singleton" || use === "schedule";
 
+/** Like {@link kindOf}, but also for a lock that is a single key. */
+export function contenderKindOf(name: string, info: KeyWithLease): LockKind | undefined {
+  if (info.key !== name) return kindOf(name, info);
+  return classifyKey(name, info.leaseId)?.kind === "flatLock" ? "mutex" : undefined;
+}
+
+/** A lease ID that a server has generated, in hex or in decimal. */
+const leaseIdForm = /^[0-9a-f]{14,19}$/;
+
+/** Whether a key under `<name>/` may be a contender, for a listing that has no lease IDs. */
+export const mayContend = (name: string, info: KeyInfo): boolean =>
+  leaseIdForm.test(info.key.slice(name.length + 1)) || contenderKindOf(name, { ...info, leaseId: 1n }) !== undefined;
+
 /** Returns `undefined` for data, and for the keys of nested names. */
 export function toLockEntry(name: string, kv: KeyValue<Uint8Array>): LockEntry | undefined {
   const { key, leaseId, createRevision: token } = kv;
-  const isFlat = key === name && leaseId !== 0n && isFlatLock(name);
-  const kind = isFlat ? "mutex" : kindOf(name, kv);
+  const kind = contenderKindOf(name, kv);
   if (kind === undefined) return undefined;
   const value = lenientText.decode(kv.value);
-  const use = isFlat ? "lock" : kind === "mutex" ? useOfValue(value) : kind === "permit" ? "semaphore" : "sharedLock";
+  const use =
+    key === name ? "lock" : kind === "mutex" ? useOfValue(value) : kind === "permit" ? "semaphore" : "sharedLock";
   return { ...demandOf(kind, kv.value), key, leaseId, token, info: parseHolder(value), use, value };
 }
 

@@ -5,11 +5,10 @@ import { mapConcurrently } from "../../lib/async/map-concurrently.ts";
 import { ignoreDenial, type LeaseInfo } from "../../sdk/for-recipes.ts";
 import { bytesCodec, type Client, type Key, type KeyValue, type Op, op, QuorateError } from "../../sdk/index.ts";
 import { queuePrefix } from "../ownership/contenders.ts";
-import { kindOf, mayContend } from "../ownership/lock-kinds.ts";
 import type { KeyWithLease } from "../ownership/waiter-spec.ts";
 import { classifyKey, isFlatLock, type RecipeKey } from "./key-classifier.ts";
 import { listBelow, listKeyLeases } from "./key-leases.ts";
-import { type LockLine, toLockEntry, toLockLines } from "./lock-line.ts";
+import { contenderKindOf, type LockLine, mayContend, toLockEntry, toLockLines } from "./lock-line.ts";
 
 export interface LockScan {
   readonly locks: readonly LockLine[];
@@ -75,7 +74,8 @@ export async function findLocksBelow(
   // An overwritten key is at most two levels below its name. Data can have the same form, so it counts only beside a
   // contender that has its lease.
   for (const info of unrecognized)
-    for (const name of parentsOf(info.key)) if (isCandidate(name, info)) candidates.get(name)?.push(info.keyBytes);
+    for (const name of parentsOf(info.key))
+      if (contenderKindOf(name, info) !== undefined) candidates.get(name)?.push(info.keyBytes);
   const isTruncated = lists.some((list) => list.isTruncated);
   return { locks: await readLines(client, candidates, options.signal), isTruncated };
 }
@@ -91,7 +91,7 @@ export async function readLock(
   const flat = isFlatLock(name)
     ? await listKeyLeases(client, name, { limit: 1, signal }).catch(ignoreDenial)
     : undefined;
-  const listed = [...keys, ...(flat?.keys ?? [])].filter((info) => isCandidate(name, info));
+  const listed = [...keys, ...(flat?.keys ?? [])].filter((info) => contenderKindOf(name, info) !== undefined);
   const byLease = isTruncated ? await scanLeases(client, signal).catch(ignoreDenial) : undefined;
   const candidates = [...listed.map(({ keyBytes }) => keyBytes), ...(byLease?.candidates.get(name) ?? [])];
   return {
@@ -100,9 +100,6 @@ export async function readLock(
     keys,
   };
 }
-
-const isCandidate = (name: string, info: KeyWithLease): boolean =>
-  info.key === name ? classifyKey(name, info.leaseId)?.kind === "flatLock" : kindOf(name, info) !== undefined;
 
 function parentsOf(key: string): readonly string[] {
   const parent = key.slice(0, Math.max(0, key.lastIndexOf("/")));

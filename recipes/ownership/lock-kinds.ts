@@ -4,7 +4,7 @@
 //   <name>/holders/...         a semaphore
 //   <name>/read..., write...   a read-write lock
 
-import type { CallOptions, Client, KeyInfo, KeyRange, KeyValue } from "../../sdk/index.ts";
+import type { CallOptions, Client, KeyRange, KeyValue } from "../../sdk/index.ts";
 import { readFromCluster } from "../internal/waiting.ts";
 import { contenderKey, isChildKey, isContender, isSessionKey, lenientText, queuePrefix } from "./contenders.ts";
 import type { KeyWithLease, WaiterSpec, WaitQueue } from "./waiter-spec.ts";
@@ -40,13 +40,6 @@ export function kindOf(name: string, info: KeyWithLease): LockKind | undefined {
   if (isContender(name, info)) return "mutex";
   return isPermit(name, info) ? "permit" : sideOf(name, info);
 }
-
-/** A lease ID that a server has generated, in hex or in decimal. */
-const leaseIdForm = /^[0-9a-f]{14,19}$/;
-
-/** Whether a key under `<name>/` may be a contender, for a listing that has no lease IDs. */
-export const mayContend = (name: string, info: KeyInfo): boolean =>
-  leaseIdForm.test(info.key.slice(name.length + 1)) || kindOf(name, { ...info, leaseId: 1n }) !== undefined;
 
 /** Lists the contenders of every kind at one revision, oldest first. */
 export async function listContenders(
