@@ -334,7 +334,7 @@ test("only the warning function emits warnings", () => {
 /** Path prefixes that may use the system's clock or randomness instead of their client's, with the reason. */
 const systemTimeUsers: { readonly [prefix: string]: string } = {
   "lib/": "defines them",
-  "sdk/client.ts": "selects them by default",
+  "sdk/client-settings.ts": "selects them by default",
   "recipes/internal/waiting.ts": "defines systemTiming",
   "recipes/config/config.ts": "a configuration may have no cluster source",
   "recipes/registry/calls/": "times real connections to other services",

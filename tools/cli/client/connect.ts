@@ -17,7 +17,7 @@ import { readKeyPairFiles, readPemFile } from "./read-input.ts";
 
 /** Imports the client on demand, because commands such as `version` and `completion` never connect. */
 async function connect(options: ClientOptions): Promise<Client> {
-  return (await import("../../../sdk/client.ts")).connect(options);
+  return (await import("../../../sdk/connect.ts")).connect(options);
 }
 
 /** Returns --endpoints, or the endpoints in the SRV records of --discovery-srv if that flag is set. */
