@@ -259,8 +259,8 @@ export class ConfigBinder {
     for (const [node, choices] of groups) {
       // A list, a document or a renamed variable changes the choices, which starts another search.
       const id = `${pathId(node.path)}${choices.map((choice) => choice.id)}`;
-      if (!this.#searches.has(id)) this.#searches.set(id, combine(choices));
-      if (!changed.has(node) && !this.#searches.get(id)!.next().done) for (const one of node.lineage) changed.add(one);
+      const search = this.#searches.getOrInsertComputed(id, () => combine(choices));
+      if (!changed.has(node) && !search.next().done) for (const one of node.lineage) changed.add(one);
     }
     return changed.size > 0;
   }

@@ -152,8 +152,7 @@ export class PathPatterns {
   add(path: Pattern): void {
     let node = this.#root;
     for (const name of path) {
-      if (!node.children.has(name)) node.children.set(name, { isEnd: false, children: new Map() });
-      node = node.children.get(name)!;
+      node = node.children.getOrInsertComputed(name, () => ({ isEnd: false, children: new Map() }));
     }
     node.isEnd = true;
   }

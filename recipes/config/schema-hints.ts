@@ -19,11 +19,8 @@ export function hintsOf(schema: StandardSchema): Schema {
 /** Describes each part at its first use, because a recursive schema may have infinitely many. */
 function describeLazily(root: object, describeOne: (part: object, describe: Describe) => Schema): Schema {
   const described = new WeakMap<object, Schema>();
-  const resolve = (part: object): Schema => {
-    const schema = described.get(part) ?? orAnything(() => describeOne(part, describe));
-    described.set(part, schema);
-    return schema;
-  };
+  const resolve = (part: object): Schema =>
+    described.getOrInsertComputed(part, () => orAnything(() => describeOne(part, describe)));
   const describe: Describe = (part) => ({
     get allOf() {
       return [part === undefined ? {} : resolve(part)];

@@ -102,7 +102,6 @@ export class SchemaShape {
 
   #shapeOf(schemas: readonly unknown[]): SchemaShape {
     if (schemas.length > 1) return new SchemaShape(this.root, schemas, this.#known);
-    if (!this.#known.has(schemas[0])) this.#known.set(schemas[0], new SchemaShape(this.root, schemas, this.#known));
-    return this.#known.get(schemas[0])!;
+    return this.#known.getOrInsertComputed(schemas[0], () => new SchemaShape(this.root, schemas, this.#known));
   }
 }

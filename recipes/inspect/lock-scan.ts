@@ -69,7 +69,7 @@ export async function findLocksBelow(
   for (const info of keys) {
     const found = classifyKey(info.key, info.leaseId);
     if (found === undefined) unrecognized.push(info);
-    else if (lockKinds.includes(found.kind)) add(candidates, found.name, info.keyBytes);
+    else if (lockKinds.includes(found.kind)) candidates.getOrInsert(found.name, []).push(info.keyBytes);
   }
   // An overwritten key is at most two levels below its name. Data can have the same form, so it counts only beside a
   // contender that has its lease.
@@ -106,11 +106,6 @@ function parentsOf(key: string): readonly string[] {
   return [parent, parent.slice(0, Math.max(0, parent.lastIndexOf("/")))].filter((name) => name !== "");
 }
 
-function add(candidates: Map<string, Key[]>, name: string, key: Key): void {
-  if (candidates.has(name)) candidates.get(name)!.push(key);
-  else candidates.set(name, [key]);
-}
-
 /** Finds the keys of the given kinds through their leases. It reads no values. */
 export async function scanLeases(
   client: Client,
@@ -130,7 +125,7 @@ export async function scanLeases(
     leases.set(id, { ...lease, keys: [] });
     for (const key of lease.keys) {
       const found = classifyKey(key, id);
-      if (found !== undefined && kinds.includes(found.kind)) add(candidates, found.name, key);
+      if (found !== undefined && kinds.includes(found.kind)) candidates.getOrInsert(found.name, []).push(key);
     }
   });
   return { candidates, leases, denial, isTruncated: ids.length > maxLeases };

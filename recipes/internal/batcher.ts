@@ -186,8 +186,7 @@ export class SharedWriters<Writer> {
   /** Calls `work` with the writer that is in use for `name` in `scope`, or with `own` if there is none. */
   async use<T>(scope: object, name: string, own: Writer, work: (writer: Writer) => Promise<T>): Promise<T> {
     const byName = sharedState(scope, this.#kind, () => new Map<string, { readonly writer: Writer; calls: number }>());
-    const entry = byName.get(name) ?? { writer: own, calls: 0 };
-    byName.set(name, entry);
+    const entry = byName.getOrInsertComputed(name, () => ({ writer: own, calls: 0 }));
     entry.calls += 1;
     try {
       return await work(entry.writer);

@@ -20,7 +20,7 @@ const describe = ({ pattern }: LocalJob): string =>
 export function addLocalJob(client: Client, name: string, job: LocalJob): () => void {
   const byName = sharedState(client, "local-jobs", () => new Map<string, Set<LocalJob>>());
   const jobs = byName.get(name) ?? new Set();
-  const rival = [...jobs].find((other) => other.pattern !== job.pattern && !other.isClosing());
+  const rival = jobs.values().find((other) => other.pattern !== job.pattern && !other.isClosing());
   if (rival !== undefined) {
     throw new InvalidArgumentError(
       `failed to start job ${name} as ${describe(job)}: this client already runs it as ${describe(rival)}, and only ` +

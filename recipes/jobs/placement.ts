@@ -27,8 +27,7 @@ interface Ordinals {
 /** Numbers a schedule among the open ones of its client. Call `release` once, when it has closed. */
 export function takeOrdinal(client: Client, name: string): { readonly ordinal: number; release(): void } {
   const { byName, free } = sharedState(client, "schedule-ordinals", (): Ordinals => ({ byName: new Map(), free: [] }));
-  const entry = byName.get(name) ?? { ordinal: free.pop() ?? byName.size, users: 0 };
-  byName.set(name, entry);
+  const entry = byName.getOrInsertComputed(name, () => ({ ordinal: free.pop() ?? byName.size, users: 0 }));
   entry.users += 1;
   return {
     ordinal: entry.ordinal,

@@ -100,10 +100,7 @@ const sourcesOf = (client: Client) => sharedState(client, "sessions", () => new 
 function sharedSource(client: Client, options: SessionOptions): SessionSource {
   checkOptions(options, sessionOptionNames, "session");
   const wanted = Object.values(client.lease.sessionTimesOf(withClientDefaults(client, options))).join("/");
-  const sources = sourcesOf(client);
-  const source = sources.get(wanted) ?? new SessionSource(client, options);
-  sources.set(wanted, source);
-  return source;
+  return sourcesOf(client).getOrInsertComputed(wanted, () => new SessionSource(client, options));
 }
 
 const defaultSource = (client: Client) => sharedState(client, "default session", () => sharedSource(client, {}));

@@ -58,7 +58,7 @@ export function assign(
   const kept = new Map(
     able.filter(([, { uptimeSeconds = 0 }]) => uptimeSeconds < minUptime).map(([id]) => [id, counts.get(id) ?? 0]),
   );
-  const shared = ids.size - [...kept.values()].reduce((sum, count) => sum + count, 0);
+  const shared = ids.size - kept.values().reduce((sum, count) => sum + count, 0);
   const base = Math.floor(shared / eligible.length);
   const shares = eligible
     .map(([member, { rank }]) => ({ member, rank, count: counts.get(member) ?? 0 }))

@@ -74,7 +74,7 @@ export class Member implements Disposable {
     const { client, name, keys } = this.#map;
     const { address, createRevision = 0n } = this.entry ?? {};
     const isYoungerTwin = (other: Entry): boolean => other.address === address && other.createRevision > createRevision;
-    if (isLeaving || address === undefined || ![...keys.members.values()].some(isYoungerTwin)) {
+    if (isLeaving || address === undefined || !keys.members.values().some(isYoungerTwin)) {
       this.#sharedAddressTimer?.cancel();
       this.#sharedAddressTimer = undefined;
       return;

@@ -119,7 +119,7 @@ export class TaskPool<State> {
       quota,
       member.substitute !== undefined,
     );
-    const isBlocked = isAside || [...this.runs.values()].some(({ session }) => session !== member.session);
+    const isBlocked = isAside || this.runs.values().some(({ session }) => session !== member.session);
     const probation = this.#probation.update(member.entry, this.#keys.earlyCrashes);
     return {
       isLeaving,
@@ -156,9 +156,7 @@ export class TaskPool<State> {
     }
     for (const [id, owner] of owners) {
       if (!member.owns(owner)) continue;
-      const slot = this.#slots.get(id) ?? { id, ...newSlot };
-      slot.token = owner.modRevision;
-      this.#slots.set(id, slot);
+      this.#slots.getOrInsertComputed(id, () => ({ id, ...newSlot })).token = owner.modRevision;
     }
     // A removal changes the quotas too, and an addition often follows it.
     const current = String([ids.size, ...members.keys()]);

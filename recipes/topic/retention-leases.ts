@@ -40,9 +40,7 @@ export class RetentionLeases {
   /** Returns the instance shared by all topics of a client with the same retention. */
   static of(client: Client, retentionMs: number): RetentionLeases {
     const ofClient = sharedState(client, "retention-leases", () => new Map<number, RetentionLeases>());
-    const leases = ofClient.get(retentionMs) ?? new RetentionLeases(client, retentionMs);
-    ofClient.set(retentionMs, leases);
-    return leases;
+    return ofClient.getOrInsertComputed(retentionMs, () => new RetentionLeases(client, retentionMs));
   }
 
   /** Returns the lease for a new message, granting one if necessary. */

@@ -52,8 +52,7 @@ export function releaseIdempotencyKey(idempotencyKey: IdempotencyKey): void {
   const { session, place, revision, unanswered } = idempotencyKey;
   if (revision === 0n || unanswered === "unknown") return;
   const ofSession = idleOf(session);
-  const there = ofSession.get(place) ?? [];
-  ofSession.set(place, there);
+  const there = ofSession.getOrInsert(place, []);
   const timer = unanswered === "none" ? session.client.clock.setTimer(idleMs, () => remove(idempotencyKey)) : undefined;
   there.push({ idempotencyKey, timer });
 }

@@ -114,7 +114,7 @@ export function trackRefusals(session: ClientHttp2Session): RefusalTracker {
       });
     },
     // A failed write can end a call before its stream emits `close`.
-    hasAmbiguousRefusal: () => wasAmbiguous || [...openStreams].some(isAmbiguous),
+    hasAmbiguousRefusal: () => wasAmbiguous || openStreams.values().some(isAmbiguous),
   };
 }
 

@@ -100,8 +100,7 @@ export class Trials {
   async waitForLeader(connection: Connection, timeoutMs: number, signal: CancelSignal | undefined): Promise<void> {
     if (!this.#leaderless().includes(connection)) return;
     void connection.liveness.checkLeader();
-    const waiters = this.#awaited.get(connection) ?? new Waiters();
-    this.#awaited.set(connection, waiters);
+    const waiters = this.#awaited.getOrInsertComputed(connection, () => new Waiters());
     await waiters.wait(this.#options.clock, Math.min(maxWaitMs, timeoutMs / 2), signal);
   }
 

@@ -41,6 +41,5 @@ export function sharedState<State extends object>(owner: object, name: string, c
     states = new Map();
     Object.defineProperty(owner, stateKey, { value: states });
   }
-  if (!states.has(name)) states.set(name, create());
-  return states.get(name) as State;
+  return states.getOrInsertComputed(name, create) as State;
 }

@@ -163,8 +163,7 @@ const highestVersionIn = (reports: readonly Report[]): number =>
 export function schemasInUse({ reports, schemas }: DraftSnapshot): ReadonlyMap<string, readonly string[]> {
   const used = new Map<string, string[]>();
   for (const { id, schema } of reports) {
-    if (!used.has(schema)) used.set(schema, []);
-    used.get(schema)?.push(id);
+    used.getOrInsert(schema, []).push(id);
   }
   const [newest] = [...schemas].sort(([, a], [, b]) => Number(b.modRevision - a.modRevision));
   if (used.size === 0 && newest !== undefined) used.set(newest[0], []);

@@ -67,8 +67,7 @@ export class EndpointGroups {
    */
   watch(group: string, listener: GroupListener): () => void {
     this.#follow();
-    const listeners = this.#listeners.get(group) ?? new Set();
-    this.#listeners.set(group, listeners.add(listener));
+    const listeners = this.#listeners.getOrInsert(group, new Set()).add(listener);
     return () => {
       if (listeners.delete(listener) && listeners.size === 0) this.#listeners.delete(group);
       // The sizes are kept until the next change, because the next connection would have to count them again.
@@ -113,10 +112,7 @@ export class EndpointGroups {
 /** Returns a function that gives the groups of a resolver, which are created on first use. */
 export function groupsBy(groupOf: (endpoint: ServiceEndpoint) => string): (resolver: Resolver) => EndpointGroups {
   const known = new WeakMap<Resolver, EndpointGroups>();
-  return (resolver) => {
-    if (!known.has(resolver)) known.set(resolver, new EndpointGroups(resolver, groupOf));
-    return known.get(resolver)!;
-  };
+  return (resolver) => known.getOrInsertComputed(resolver, () => new EndpointGroups(resolver, groupOf));
 }
 
 const byKey = groupsBy(({ key }) => key);

@@ -68,9 +68,12 @@ export class InstancesByService {
   apply(batch: EntryBatch): ReadonlyMap<string, ServiceDelta> {
     const touched = new Map<string, Touching>();
     const touch = (service: string, revision: bigint): Touching => {
-      const touching = touched.get(service) ?? { revision: 0n, vanished: new Set(), removed: new Set() };
+      const touching = touched.getOrInsertComputed(service, () => ({
+        revision: 0n,
+        vanished: new Set(),
+        removed: new Set(),
+      }));
       if (revision > touching.revision) touching.revision = revision;
-      touched.set(service, touching);
       return touching;
     };
     const noteRemoval = (entry: RegistryEntry, revision: bigint, isGraceful: boolean): void => {
@@ -93,8 +96,10 @@ export class InstancesByService {
       if (before !== undefined) this.#services.get(before.service)!.set(before, false);
       if (after === undefined) continue;
       touch(after.service, revision);
-      const entries = this.#services.get(after.service) ?? new ServiceEntries(this.#client, after.service);
-      this.#services.set(after.service, entries);
+      const entries = this.#services.getOrInsertComputed(
+        after.service,
+        () => new ServiceEntries(this.#client, after.service),
+      );
       entries.set(after, true);
     }
     for (const [service, { vanished, removed }] of touched) {

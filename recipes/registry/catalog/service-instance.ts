@@ -155,10 +155,10 @@ const addressSets = new WeakMap<readonly MergedInstance[], ReadonlySet<string>>(
 
 /** Returns the {@link addressesOf} the instances that have not expired, healthy or not. Cached per array. */
 export function registeredAddresses(instances: readonly MergedInstance[]): ReadonlySet<string> {
-  const addresses =
-    addressSets.get(instances) ?? new Set(instances.filter((each) => !isOnlyExpired(each)).flatMap(addressesOf));
-  addressSets.set(instances, addresses);
-  return addresses;
+  return addressSets.getOrInsertComputed(
+    instances,
+    () => new Set(instances.filter((each) => !isOnlyExpired(each)).flatMap(addressesOf)),
+  );
 }
 
 function endpointMember(entry: EndpointEntry): Member {

@@ -95,8 +95,8 @@ class PortGuard {
     if (ttl === undefined || ttl.remainingMs === 0) return;
     // A new leader extends every lease, so only expiries of one term are comparable. The server rounds to seconds.
     const key = `${lease} ${ttl.header.raftTerm}`;
-    if (!this.#firstExpiriesMs.has(key)) this.#firstExpiriesMs.set(key, clock.nowMs() + ttl.remainingMs);
-    if (sentMs + ttl.remainingMs > this.#firstExpiriesMs.get(key)! + 1000) this.#renewed.add(lease);
+    const firstExpiryMs = this.#firstExpiriesMs.getOrInsert(key, clock.nowMs() + ttl.remainingMs);
+    if (sentMs + ttl.remainingMs > firstExpiryMs + 1000) this.#renewed.add(lease);
   }
 }
 
@@ -126,8 +126,7 @@ export function guardPorts(claim: Claim, ports: readonly Port[]): () => void {
   const { clock } = claim.client;
   if (byPort.size === 0) for (const channel of channels) subscribe(channel, onMessage);
   for (const port of ports) {
-    if (!byPort.has(port)) byPort.set(port, new PortGuard(port, clock.wallMs()));
-    byPort.get(port)!.claims.add(claim);
+    byPort.getOrInsertComputed(port, () => new PortGuard(port, clock.wallMs())).claims.add(claim);
   }
   const stop = (): void => {
     timer.cancel();

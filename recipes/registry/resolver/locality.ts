@@ -34,7 +34,7 @@ export function groupByZone<T extends Located>(all: readonly T[], zones: readonl
   if (weighted.length === 0) return [{ zone: undefined, instances: all, share: 1 }];
   // Instances without a zone may be spread over many, so their number says nothing about the size of one.
   const capacities = capacitiesOf(weighted.filter(({ zone }) => zone !== undefined));
-  const total = [...capacities.values()].reduce((sum, capacity) => sum + capacity, 0);
+  const total = capacities.values().reduce((sum, capacity) => sum + capacity, 0);
   const preferred = [...new Set(zones)].filter((zone) => capacities.has(zone));
   const shares = sharesOf(
     preferred.map((zone) => capacities.get(zone)!),
