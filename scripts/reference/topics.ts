@@ -18,7 +18,7 @@ const topics = {
   "key-value": /^sdk\/keys\//,
   watches: /^sdk\/watch\//,
   "leases-and-sessions": /^(sdk\/lease|recipes\/session)\//,
-  client: /^(sdk\/|recipes\/options\.ts)/,
+  client: /^(sdk\/|lib\/|recipes\/options\.ts)/,
   "locks-and-elections": /^recipes\/(lock|election|ownership)\//,
   coordination: /^recipes\/(barrier|values)\//,
   jobs: /^recipes\/(jobs\/|inspect\/jobs\.ts)/,

@@ -1,4 +1,5 @@
 // `npm run bench -- [BENCHMARK] [options]`. The default is `realistic`.
+import "./use-bundle.ts";
 import { callsUsage, runCalls } from "./calls/calls.ts";
 import { cliUsage, runCli } from "./cli/cli.ts";
 import { contentionUsage, runContention } from "./contention/contention.ts";
