@@ -5,7 +5,7 @@ import { Script } from "node:vm";
 import { crc32 } from "node:zlib";
 
 /** The bundler would copy each export of a module that is imported as a whole. */
-const fs = process.getBuiltinModule("node:fs");
+const fs: typeof import("node:fs") = require("node:fs");
 
 const headerBytes = 10;
 const checksumBytes = 4;
