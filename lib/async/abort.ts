@@ -13,8 +13,8 @@ type Callbacks = TransientMap<() => void>;
 const abortCallbacks = new WeakMap<AbortSignal, Callbacks>();
 
 /**
- * An AbortController and its signal in one object, for internal calls on hot paths. With AbortSignals, a lock takes
- * 6 to 9% more CPU time. Listen to it with {@link onAbort}.
+ * An AbortController and its signal in one object, for internal calls on hot paths. With AbortSignals, a lock takes about
+ * a tenth more CPU time, and a queue item a quarter more. Listen to it with {@link onAbort}.
  */
 export class Canceler {
   /** Unlike `instanceof`, this also identifies the objects of another copy of this package. */
