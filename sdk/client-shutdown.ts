@@ -4,7 +4,7 @@ import type { Clock } from "../lib/time/clock.ts";
 import { waitAtMost } from "../lib/time/time-limit.ts";
 import { type Duration, toMs } from "./duration.ts";
 import { ClosedError } from "./errors.ts";
-import { GuardedWork, type Registered } from "./internal/guarded-work.ts";
+import type { GuardedWork, Registered } from "./internal/guarded-work.ts";
 import { revokeAll } from "./lease/revoke-all.ts";
 import type { Logger } from "./logger.ts";
 import type { CallOptions } from "./options.ts";

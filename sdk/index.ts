@@ -8,7 +8,7 @@ export type { Auth, RolePermission, Roles, Users } from "./admin/auth.ts";
 export type { Cluster, Member, MemberList } from "./admin/cluster.ts";
 export type { Alarm, Maintenance, MemberStatus } from "./admin/maintenance.ts";
 export { Client, type ClientState } from "./client.ts";
-export { type CloseOptions } from "./client-shutdown.ts";
+export type { CloseOptions } from "./client-shutdown.ts";
 export { connect } from "./connect.ts";
 export type { ClientDiagnostics } from "./diagnostics.ts";
 export type { Duration, DurationString } from "./duration.ts";

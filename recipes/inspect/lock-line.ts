@@ -4,7 +4,7 @@ import type { KeyInfo, KeyValue } from "../../sdk/index.ts";
 import { jobOf, type LockContender, lenientText, parseHolder } from "../ownership/contenders.ts";
 import { kindOf, type LockKind } from "../ownership/lock-kinds.ts";
 import { type Demand, demandOf, type Line, splitLine } from "../ownership/lock-state.ts";
-import { type KeyWithLease } from "../ownership/waiter-spec.ts";
+import type { KeyWithLease } from "../ownership/waiter-spec.ts";
 import { classifyKey } from "./key-classifier.ts";
 
 /** The recipe that a contender's key belongs to. */
