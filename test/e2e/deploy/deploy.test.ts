@@ -1,4 +1,4 @@
-// Validates the settings of the image and the Compose file. chart.stress-test.ts runs the chart.
+// Validates the settings of the image and the Compose file. chart.nightly-test.ts runs the chart.
 
 import assert from "node:assert/strict";
 import { readFileSync, writeFileSync } from "node:fs";

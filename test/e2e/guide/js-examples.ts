@@ -1,5 +1,5 @@
 // Runs the guide's examples that need packages which are not development dependencies. They are `js` blocks, which
-// guide.test.ts does not run.
+// guide.nightly-test.ts does not run.
 import { mkdirSync, symlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import type { TestContext } from "node:test";

@@ -1,4 +1,4 @@
-// The ways in which a setting reaches a program, for the checker in `supplied-settings.test.ts`.
+// The ways in which a setting reaches a program, for the checker in `supplied-settings.nightly-test.ts`.
 import assert from "node:assert/strict";
 import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";

@@ -1,4 +1,4 @@
-// Tests of the NestJS providers and decorators. frameworks.test.ts covers registration and signals.
+// Tests of the NestJS providers and decorators. frameworks.nightly-test.ts covers registration and signals.
 // tsconfig.json enables decorator syntax only for the examples and the tests. The adapters do not use it.
 import assert from "node:assert/strict";
 import { once } from "node:events";

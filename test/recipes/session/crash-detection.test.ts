@@ -1,5 +1,5 @@
 // The session option `revokeOnDisconnect`: what ends a session early, and what must not.
-// lease-binding.test.ts has the cases with real connections.
+// lease-binding.nightly-test.ts has the cases with real connections.
 import assert from "node:assert/strict";
 import { BindRequest } from "../../../proto/gen/quoratepb/binding.ts";
 import { Mutex, openSession, Registry, type Session } from "../../../recipes/index.ts";

@@ -1,4 +1,4 @@
-// Shards on real servers: balance, named shards, the count, and calls to owners. shards-timing.test.ts has the rules that
+// Shards on real servers: balance, named shards, the count, and calls to owners. shards-timing.nightly-test.ts has the rules that
 // depend on time, and the simulator has the faults.
 import assert from "node:assert/strict";
 import { once } from "node:events";

@@ -1,4 +1,4 @@
-// The batcher against a scripted transport. batched-gets.test.ts compares its results on real servers.
+// The batcher against a scripted transport. batched-gets.nightly-test.ts compares its results on real servers.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setImmediate as turn } from "node:timers/promises";

@@ -1,4 +1,4 @@
-// Resolver tests that wait for seconds. resolver.test.ts runs them in virtual time, and resolver-outage.test.ts against
+// Resolver tests that wait for seconds. resolver.test.ts runs them in virtual time, and resolver-outage.nightly-test.ts against
 // real servers.
 import assert from "node:assert/strict";
 import {
