@@ -19,6 +19,7 @@ COPY --from=build /src/package.json /src/LICENSE ./
 COPY --from=build /src/node_modules ./node_modules
 COPY --from=build /src/dist ./dist
 COPY --from=build /src/scripts/quorate.cjs ./scripts/
+COPY --from=build /src/scripts/entries ./scripts/entries
 RUN ln -s /opt/quorate/dist/bin/quorate.js /usr/local/bin/quorate \
     && install -d -o node -g node -m 0700 /var/lib/quorate /var/lib/quorate.pki /etc/quorate/shared /var/backups/quorate
 
