@@ -32,7 +32,7 @@ function load(source: string): Package {
 
 /** The bundle restores the names of its classes with `__name`. Without that, they keep the minifier's names. */
 const minify = (source: string): string =>
-  transformSync(source.replace(/^var __name = .*$/m, "var __name = (target) => target;"), {
+  transformSync(source.replace(/^var __name = .*?^\}\);$/ms, "var __name = (target) => target;"), {
     minify: true,
     format: "cjs",
   }).code;
