@@ -96,7 +96,8 @@ const replacements: { readonly [name: string]: unknown } = {
       return fd.copy(target, offset, position, position + length);
     },
     readFileSync(file: Path, options?: ReadOptions) {
-      if (!isEmbedded(file)) return fs.readFileSync(file, options ?? {});
+      if (!isEmbedded(file))
+        return fs.readFileSync(file, typeof options === "string" ? { encoding: options } : { ...options });
       const bytes = Buffer.from(getAsset(keyOf(file)));
       const encoding = typeof options === "string" ? options : options?.encoding;
       return encoding ? bytes.toString(encoding) : bytes;

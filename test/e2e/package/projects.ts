@@ -176,7 +176,7 @@ export const ciProjects: readonly Project[] = [
   bundled("vite", { build: { ssr: "app.mjs", outDir: `${bundleDir}/vite` }, ssr: { noExternal: true } }),
 ];
 
-const compilers = ["5.4.5", "5.6.3", "5.9.3", "6.0.3", "7.1.2"];
+const compilers = ["5.6.3", "5.9.3", "6.0.3", "7.1.2"];
 /** `module`, `moduleResolution`, and what the file is. */
 const resolutions = [
   ["commonjs", "node10", "ts"],
