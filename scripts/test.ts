@@ -112,7 +112,7 @@ function prepareEnvironment(scratch: string): NodeJS.ProcessEnv {
   if (flags.stalls)
     env["NODE_OPTIONS"] = `${env["NODE_OPTIONS"] ?? ""} --import=${pathToFileURL(join(root, "scripts", "stalls.ts"))}`;
   if (flags.executable) {
-    env["TEST_QUORATE_EXECUTABLE"] = outputOf(process.execPath, ["scripts/build-executable.mjs"]);
+    env["TEST_QUORATE_EXECUTABLE"] = outputOf(process.execPath, ["scripts/build-executable.ts"]);
     env["PATH"] = linkProgramsExceptNode(join(scratch, "bin"));
   } else if (!flags.coverage) {
     // Most of a test file's startup time is the stripping of types, which this cache saves.

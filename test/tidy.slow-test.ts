@@ -73,6 +73,7 @@ const layers: { readonly [path: string]: readonly string[] } = {
     "proto/gen/",
   ],
   "tools/cli/": ["lib/", "sdk/", "recipes/for-tools.ts", "server/", "tools/", "proto/"],
+  "scripts/": [""],
   "test/": [""],
 };
 
@@ -176,9 +177,9 @@ function filesBelow(dir: string): string[] {
     .sort();
 }
 
-const sources = ["lib", "proto", "sdk", "recipes", "server", "tools", "examples", "test"]
+const sources = ["lib", "proto", "sdk", "recipes", "server", "tools", "examples", "scripts", "test"]
   .flatMap(filesBelow)
-  .filter((file) => /\.tsx?$/.test(file));
+  .filter((file) => /\.tsx?$/.test(file) && !file.includes("node_modules/"));
 const textOf = new Map(sources.map((file) => [file, readFileSync(join(repositoryRoot, file), "utf8")]));
 
 const withoutComments = (text: string): string =>
@@ -215,7 +216,7 @@ const pathIn = (table: object, file: string): string | undefined =>
 function mayImport(file: string, target: string): boolean {
   const startsWithAny = (text: string, paths: readonly string[] = []) => paths.some((path) => text.startsWith(path));
   if (target.startsWith("package:"))
-    return startsWithAny(file, ["test/", "examples/", ...(packageHomes[target.slice("package:".length)] ?? [])]);
+    return startsWithAny(file, ["test/", "scripts/", "examples/", ...(packageHomes[target.slice("package:".length)] ?? [])]);
   if (target.startsWith("node:")) {
     const allowed = pureBuiltIns[pathIn(pureBuiltIns, file) ?? ""] ?? "any";
     return allowed === "any" || allowed.includes(target);
@@ -460,13 +461,12 @@ test("no function exceeds the line limit", () => {
   const scratch = mkdtempSync(join(tmpdir(), "quorate-functions-"));
   const api = new API({ cwd: repositoryRoot });
   try {
-    const scripts = filesBelow("scripts").filter((file) => file.endsWith(".mjs") && !file.includes("node_modules/"));
     const mayBeLong = (file: string) =>
       !file.startsWith("proto/gen/") && textOf.get(file)!.split("\n").length > maxFunctionLines;
-    const files = [...sources.filter(mayBeLong), ...scripts];
+    const files = sources.filter(mayBeLong);
     const paths = files.map((file) => join(repositoryRoot, file));
     const project = join(scratch, "tsconfig.json");
-    const compilerOptions = { allowJs: true, noResolve: true, noLib: true, types: [] };
+    const compilerOptions = { noResolve: true, noLib: true, types: [] };
     writeFileSync(project, JSON.stringify({ compilerOptions, files: paths }));
     const { program } = api.createSnapshot({ openProjects: [project] }).getConfiguredProject(project)!;
     const long = files.flatMap((file, at) =>
@@ -519,8 +519,8 @@ test("every product file is reachable from an entry point", () => {
     "recipes/fastify/index.ts",
     "tools/console/app/main.tsx",
   ];
-  // Examples and tests are entry points.
-  const programs = ["examples/", "test/"];
+  // Examples, scripts and tests are entry points.
+  const programs = ["examples/", "scripts/", "test/"];
   for (const file of sources) {
     const isStarted = programs.some((dir) => file.startsWith(dir));
     if (entries.includes(file) || file.endsWith("-worker.ts") || isStarted) visit(file);
@@ -580,7 +580,7 @@ test("generated code is current", () => {
       assert(existsSync(fresh), `${file} is no longer generated: run cd proto && npx buf generate`);
       assert.equal(readFileSync(fresh, "utf8"), textOf.get(file), `${file} is stale: run cd proto && npx buf generate`);
     }
-    const [script, compiled] = ["scripts/build-envoy-types.mjs", join(scratch, "envoy.binpb")];
+    const [script, compiled] = ["scripts/build-envoy-types.ts", join(scratch, "envoy.binpb")];
     execFileSync(process.execPath, [script, compiled], { cwd: repositoryRoot });
     const committed = readFileSync(join(repositoryRoot, "tools/discovery/xds/envoy-types.binpb"));
     assert(committed.equals(readFileSync(compiled)), `envoy-types.binpb is stale: run node ${script}`);

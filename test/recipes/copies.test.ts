@@ -30,12 +30,7 @@ function load(source: string): Package {
   return module.exports as Package;
 }
 
-/** The bundle restores the names of its classes with `__name`. Without that, they keep the minifier's names. */
-const minify = (source: string): string =>
-  transformSync(source.replace(/^var __name = .*?^\}\);$/ms, "var __name = (target) => target;"), {
-    minify: true,
-    format: "cjs",
-  }).code;
+const minify = (source: string): string => transformSync(source, { minify: true, format: "cjs" }).code;
 
 const first = load(bundle);
 const second = load(minify(bundle));

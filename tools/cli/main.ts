@@ -1,4 +1,4 @@
-// Entry point of the program. The installed program is a bundle of it (scripts/build-program.mjs).
+// Entry point of the program. The installed program is a bundle of it (scripts/build-program.ts).
 import { dispatch } from "./dispatch.ts";
 
 // The bundle is CommonJS, which has no top-level await. If the event loop runs empty before the command has finished,

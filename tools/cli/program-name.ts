@@ -3,7 +3,7 @@ import { basename, relative, sep } from "node:path";
 import { shellQuote } from "../../lib/text/shell-quote.ts";
 import { withNpxPrefix } from "./npx-prefix.ts";
 
-/** The single executable is its own script; see scripts/executable-main.cjs. */
+/** The single executable is its own script; see scripts/executable-main.ts. */
 export const isSingleExecutable = process.argv[1] === process.execPath;
 
 /** Returns `quorate` for an installed program, or the equivalent path, npx command or node command otherwise. */

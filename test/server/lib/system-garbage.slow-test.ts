@@ -74,7 +74,7 @@ test("far below the budget, the heap is kept small only under a light load", asy
   const script = `
     import { syncBuiltinESMExports } from "node:module";
     import v8, { getHeapSpaceStatistics } from "node:v8";
-    import { systemClock } from "${new URL("system-clock.js", moduleUrl)}";
+    import { systemClock } from "${import.meta.resolve("../../../lib/time/system-clock.ts")}";
     import { limitGarbage } from "${moduleUrl}";
     let nowMs = 0, check, utilization;
     systemClock.nowMs = () => nowMs;

@@ -1,4 +1,4 @@
-// Encodes and decodes Envoy's messages, whose descriptors scripts/build-envoy-types.mjs compiles. Messages are written
+// Encodes and decodes Envoy's messages, whose descriptors scripts/build-envoy-types.ts compiles. Messages are written
 // in their JSON form, as in Envoy's documentation, and a field that the descriptors lack is an error.
 import { readFileSync } from "node:fs";
 import { create, createFileRegistry, fromBinary, fromJson, type JsonObject, toBinary } from "@bufbuild/protobuf";

@@ -21,7 +21,7 @@ import { deadAddress, listen, registerAll, tally } from "../backends.ts";
 
 const packages = [
   "undici@8.14.1",
-  "got@16.3.2",
+  "got@16.4.0",
   ...["axios@1.23.0", "node-fetch@3.3.2", "ws@8.23.4", "socket.io@4.8.4", "socket.io-client@4.8.4", pgPackage],
 ];
 const load = createRequire(join(await installPackages(packages), "index.js"));

@@ -71,7 +71,7 @@ export const projects: readonly Project[] = [
   },
   {
     name: "Vitest",
-    packages: ["vitest@4.1.12"],
+    packages: ["vitest@5.1.2"],
     files: {
       "package.json": `{ "type": "module" }`,
       "server.test.ts":
@@ -94,7 +94,7 @@ export const projects: readonly Project[] = [
   },
   {
     name: "Jest with ts-jest, CommonJS",
-    packages: [jest, "ts-jest@29.4.15", "typescript@5.9.3", "@types/jest@30.0.0", "@types/node@26.6.13"],
+    packages: [jest, "ts-jest@29.4.16", "typescript@5.9.3", "@types/jest@30.0.1", "@types/node@26.6.13"],
     files: {
       "package.json": `{ "type": "commonjs" }`,
       "jest.config.js": `module.exports = { preset: "ts-jest" };`,
