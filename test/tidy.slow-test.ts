@@ -216,7 +216,12 @@ const pathIn = (table: object, file: string): string | undefined =>
 function mayImport(file: string, target: string): boolean {
   const startsWithAny = (text: string, paths: readonly string[] = []) => paths.some((path) => text.startsWith(path));
   if (target.startsWith("package:"))
-    return startsWithAny(file, ["test/", "scripts/", "examples/", ...(packageHomes[target.slice("package:".length)] ?? [])]);
+    return startsWithAny(file, [
+      "test/",
+      "scripts/",
+      "examples/",
+      ...(packageHomes[target.slice("package:".length)] ?? []),
+    ]);
   if (target.startsWith("node:")) {
     const allowed = pureBuiltIns[pathIn(pureBuiltIns, file) ?? ""] ?? "any";
     return allowed === "any" || allowed.includes(target);

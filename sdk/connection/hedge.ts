@@ -2,7 +2,7 @@
 // hung member gets no response and no error, whereas the next may succeed at once.
 
 import { onAbort } from "../../lib/async/abort.ts";
-import { type Clock } from "../../lib/time/clock.ts";
+import type { Clock } from "../../lib/time/clock.ts";
 import { sleep } from "../../lib/time/timers.ts";
 
 export interface HedgeOptions<T> {

@@ -13,7 +13,7 @@
 
 import { Heap } from "../../lib/collections/heap.ts";
 import { backoffMs } from "../../lib/time/backoff.ts";
-import { type Clock, type Timer } from "../../lib/time/clock.ts";
+import type { Clock, Timer } from "../../lib/time/clock.ts";
 import { sleep } from "../../lib/time/timers.ts";
 import { LeaseKeepAliveRequest, LeaseKeepAliveResponse } from "../../proto/gen/etcdserverpb/rpc.ts";
 import { leaseMethods } from "../call/methods.ts";

@@ -9,7 +9,7 @@
 
 import { createDeferred, type Deferred, onAbort } from "../../lib/async/abort.ts";
 import { backoffMs } from "../../lib/time/backoff.ts";
-import { type Timer } from "../../lib/time/clock.ts";
+import type { Timer } from "../../lib/time/clock.ts";
 import { sleep } from "../../lib/time/timers.ts";
 import { BindRequest, BindResponse } from "../../proto/gen/quoratepb/binding.ts";
 import { bindMethod } from "../call/methods.ts";

@@ -2,7 +2,7 @@
 // new one and recreates each watch at its next revision.
 
 import { backoffMs } from "../../lib/time/backoff.ts";
-import { type Timer } from "../../lib/time/clock.ts";
+import type { Timer } from "../../lib/time/clock.ts";
 import { repeat, sleep } from "../../lib/time/timers.ts";
 import { RangeRequest, RangeResponse, WatchResponse } from "../../proto/gen/etcdserverpb/rpc.ts";
 import { kvMethods, watchMethod } from "../call/methods.ts";

@@ -2,7 +2,7 @@
 // is a heartbeat: if this host fails, the result expires and its instances turn critical.
 import { isIPv6, SocketAddress } from "node:net";
 import { listInterfaces } from "../../../lib/net/own-address.ts";
-import { type Timer } from "../../../lib/time/clock.ts";
+import type { Timer } from "../../../lib/time/clock.ts";
 import { repeat } from "../../../lib/time/timers.ts";
 import { reasonOf } from "../../errors.ts";
 import type { Catalog } from "../../registry/catalog/catalog.ts";

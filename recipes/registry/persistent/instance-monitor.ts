@@ -1,7 +1,7 @@
 // The elected checker's work for one persistent instance: runs its probes, stores changed results, repairs its endpoint
 // key, and removes it after `deregisterAfter`.
 
-import { type Timer } from "../../../lib/time/clock.ts";
+import type { Timer } from "../../../lib/time/clock.ts";
 import { maxTimerMs } from "../../../lib/time/timers.ts";
 import type { Warn } from "../../../sdk/internal/warn.ts";
 import type { Leadership } from "../../election/election.ts";

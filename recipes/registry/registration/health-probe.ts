@@ -1,7 +1,7 @@
 // Runs an instance's health check periodically and decides whether the instance is healthy.
 
 import { raceAbort } from "../../../lib/async/abort.ts";
-import { type Clock } from "../../../lib/time/clock.ts";
+import type { Clock } from "../../../lib/time/clock.ts";
 import { sleep } from "../../../lib/time/timers.ts";
 import { toMs } from "../../../sdk/for-recipes.ts";
 import type { Duration } from "../../../sdk/index.ts";

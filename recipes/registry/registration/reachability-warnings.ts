@@ -3,7 +3,7 @@
 import { splitHostPort } from "../../../lib/net/host-port.ts";
 import { isLoopbackHost } from "../../../lib/net/loopback.ts";
 import { listInterfaces } from "../../../lib/net/own-address.ts";
-import { type Clock, type Timer } from "../../../lib/time/clock.ts";
+import type { Clock, Timer } from "../../../lib/time/clock.ts";
 import { repeat } from "../../../lib/time/timers.ts";
 import type { Warn } from "../../../sdk/internal/warn.ts";
 

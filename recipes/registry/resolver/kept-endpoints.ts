@@ -3,7 +3,7 @@
 // services are watched meanwhile.
 
 import { onAbort } from "../../../lib/async/abort.ts";
-import { type Clock } from "../../../lib/time/clock.ts";
+import type { Clock } from "../../../lib/time/clock.ts";
 import { sleep } from "../../../lib/time/timers.ts";
 import type { Client } from "../../../sdk/index.ts";
 import { runDetached } from "../../../sdk/internal/async-context.ts";

@@ -3,7 +3,7 @@
 import { randomInt } from "node:crypto";
 import { setMaxListeners } from "node:events";
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from "node:http";
-import { type AddressInfo, type Socket } from "node:net";
+import type { AddressInfo, Socket } from "node:net";
 import type { StructuredLogger } from "../../../lib/log/logger.ts";
 import {
   type AllowedSites,
