@@ -1,8 +1,8 @@
 // Runs a callback of the application under a time limit and a signal, through which a loss or a shutdown stops it. The
 // options say what differs between locks, jobs, queues and shards.
 
-import { isCausedByAbort } from "../../lib/async/caused-by-abort.ts";
 import type { TimeoutError } from "../../sdk/index.ts";
+import { isCausedByAbort } from "./caused-by-abort.ts";
 import { type MonitoredRun, RunMonitor } from "./run-monitor.ts";
 
 /** How a callback has settled. It is `aborted` if its error is only a consequence of its signal. */

@@ -3,6 +3,7 @@
 import type { Guard } from "../../sdk/internal/guarded-work.ts";
 import { warn } from "../../sdk/internal/warn.ts";
 import { reasonOf, unconfirmedError, withUnknownOutcome } from "../errors.ts";
+import { isCausedByAbort } from "../internal/caused-by-abort.ts";
 import { resultOf, type Settled, settle } from "../internal/run-callback.ts";
 import type { Ownership } from "./ownership.ts";
 
@@ -24,7 +25,8 @@ export async function runOwning<T>(owned: readonly Ownership[], body: () => Prom
   }
   const ended = owned.find(({ state }) => state === "lost");
   if (ended !== undefined) {
-    if (settled.status === "failed") {
+    // The release may have been the first to notice the loss, after another signal of the same session had stopped the body.
+    if (settled.status === "failed" && !isCausedByAbort(settled.error, [ended.lost])) {
       warnOf(ended, `${ended.name} was lost, and its callback also threw an error`, settled.error);
     }
     // The body may have done part or all of its work, so the caller must not assume that nothing happened.
