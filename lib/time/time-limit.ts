@@ -25,9 +25,11 @@ export function limitWait(
     onEnd(false);
     return { cancel: () => undefined };
   }
+  // The signal of a lock checks its deadline whenever it is read, so it can still abort while it is being listened to.
+  let stopListening: (() => void) | undefined;
   const cancel = (): void => {
     timer?.cancel();
-    stopListening();
+    stopListening?.();
   };
   const end = (isTimeout: boolean): void => {
     cancel();
@@ -35,7 +37,7 @@ export function limitWait(
   };
   const needsTimer = ref || timeoutMs !== Number.POSITIVE_INFINITY;
   const timer = needsTimer ? clock.setTimer(timeoutMs, () => end(true), { ref }) : undefined;
-  const stopListening = onAbort(signal, () => end(false));
+  stopListening = onAbort(signal, () => end(false));
   return { cancel };
 }
 

@@ -7,7 +7,7 @@ import { bindContext } from "../../lib/async/bind-context.ts";
 import { sharedState } from "./copies.ts";
 
 /** Marks the work of {@link runDetached}, which `traceSpans` omits. */
-export const detachedWork = sharedState(globalThis, "detached work", () => new AsyncLocalStorage<true>());
+export const detachedWork = sharedState(globalThis, "detached work storage", () => new AsyncLocalStorage<true>());
 
 /** Marks the application's code that a shutdown waits for. Only guarded-work.ts reads its values. */
 export const runningWork = sharedState(globalThis, "running work", () => new AsyncLocalStorage<unknown>());

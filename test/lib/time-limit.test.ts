@@ -63,3 +63,13 @@ test("the reason of a time limit says what has ended it", () => {
   elapse();
   assert.equal(String(signal.reason), "TimeoutError: timed out after 10 ms");
 });
+
+test("a signal that aborts between two of its reads ends the wait once, and leaves no timer", () => {
+  const { clock, timers } = manualClock();
+  const controller = new AbortController();
+  let reads = 0;
+  Object.defineProperty(controller.signal, "aborted", { get: () => ++reads > 1 });
+  const ends: boolean[] = [];
+  limitWait(clock, 10, controller, (isTimeout) => ends.push(isTimeout));
+  assert.deepEqual([ends, timers.size], [[false], 0]);
+});
