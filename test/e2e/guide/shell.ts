@@ -3,8 +3,8 @@ import assert from "node:assert/strict";
 import { launch, mustRun, type TestProcess } from "../../support/process.ts";
 import type { Page } from "./pages.ts";
 
-/** Long enough to install packages or to build the program. */
-export const timeoutMs = 300_000;
+/** Long enough to install packages and build the program, beside the other builds of the nightly suite. */
+export const timeoutMs = 570_000;
 
 /** A user's terminal has neither the variables of `npm run`, which name this project, nor those of another cluster. */
 const env = Object.fromEntries(
