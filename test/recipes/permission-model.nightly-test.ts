@@ -79,8 +79,8 @@ for (const granted of ["directory", "file"]) {
     const before = expiryMs();
     await cluster.advance(46 * dayMs);
     const body = `
-      const { systemClock } = await import(${moduleUrl("sdk/internal/clock")});
-      const clock = { ...systemClock, wallMs: () => ${cluster.clock.wallMs()} };
+      const { globalClock } = await import(${moduleUrl("lib/time/global-clock")});
+      const clock = { ...globalClock, wallMs: () => ${cluster.clock.wallMs()} };
       const options = quorate.clientOptionsFromEnv({}, { QUORATECTL_CONTEXT: ${JSON.stringify(path)} });
       const client = await quorate.connect({ ...options, clock, logger });
       await client.close({ timeout: "1m" });`;

@@ -166,7 +166,11 @@ simulate("items that were claimed together are redelivered in order after a cras
   consumer.on("warning", () => undefined);
   await waitFor("all workers hang", () => tokens.length === 10);
   const claims = await client.kv.keys({ prefix: "jobs//claims/" });
-  assert(new Set(claims.map(({ createRevision }) => createRevision)).size < 5, "the items were claimed together");
+  const batches = Map.groupBy(claims, ({ createRevision }) => createRevision).values();
+  assert(
+    batches.some(({ length }) => length >= claims.length / 2),
+    "half of the items were claimed together",
+  );
   assert.deepEqual(
     tokens,
     [...new Set(tokens)].sort((a, b) => Number(a - b)),

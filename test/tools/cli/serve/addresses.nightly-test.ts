@@ -287,7 +287,7 @@ describe("IPv6", { skip: skip || (!(await hasIpv6AndMounts()) && "requires IPv6 
       createServer(() => { console.log("reached"); process.exit(); }).listen(2379, "127.0.0.1");
       const oldMember = createServer((socket) => { console.log("probed"); socket.destroy(); });
       await new Promise((resolve) => oldMember.listen(2380, "127.0.0.1", resolve));
-      const { systemClock } = await import("${urlOf("server/lib/system/system-clock")}");
+      const { systemClock } = await import("${urlOf("lib/time/system-clock")}");
       await findListening(["http://localhost:2380"], systemClock);
       await connect("http://localhost:2379");`;
     const dir = tempDir(t);
