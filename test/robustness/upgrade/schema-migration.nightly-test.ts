@@ -87,7 +87,7 @@ test("without free space for the copy, the error gives the required size", async
   const member = await unpackSchema1(tempDir(t));
   // Mounting a small file system needs privileges, so every thread is given a statfs that reports 1 MiB.
   const preload = join(member.dir, "small-disk.cjs");
-  writeFileSync(preload, 'require("node:fs").statfsSync = () => ({ bavail: 256, blocks: 2560, bsize: 4096 });');
+  writeFileSync(preload, 'require("node:fs").statfsSync = () => ({ bavail: 256, blocks: 2560, frsize: 4096 });');
   const env = { NODE_OPTIONS: `--require ${JSON.stringify(preload)}` };
   await assert.rejects(startFixtureMember(member, { env }), /requires 2 MiB of free disk space, but only 1 MiB/);
   assert.deepEqual([member.format(), readdirSync(member.storeDir).sort()], [1, ["data.mdb", "lock.mdb"]]);
