@@ -201,18 +201,18 @@ export function toErrorAfterWrite(error: unknown): unknown {
 export const isRateLimited = (error: unknown): boolean =>
   error instanceof ServerError && error.details.startsWith("quorate: rate limit exceeded");
 
-/** Whether a call was rejected by a rate limit, a prefix quota, the lease limit or the memory budget. */
+/** Whether a call was rejected by a rate limit, a prefix quota, the lease limit or a limit on the calls of a user. */
 export const isLimitStatus = ({ details }: GrpcStatus): boolean => limitTexts.some((text) => details.startsWith(text));
 
-/** Like {@link isLimitStatus}, for the error of a local call. */
-export const isOverLimit = (error: unknown): boolean => error instanceof ServerError && isLimitStatus(error);
+/** Whether a local call was rejected by one of those limits, or by the memory budget. */
+export const isOverLimit = (error: unknown): boolean =>
+  error instanceof ServerError && (isLimitStatus(error) || error.details.startsWith(noReceiveMemory.details));
 
 const limitTexts = [
   "quorate: rate limit exceeded",
   "quorate: prefix quota exceeded",
   "quorate: lease limit exceeded",
   "quorate: too many",
-  noReceiveMemory.details,
 ];
 
 /** grpc-go's names for the status codes of auth failures. */

@@ -18,6 +18,7 @@ import { type AuditEvent, AuditLog } from "../../../server/services/audit/audit-
 import { requestFieldsOf } from "../../../server/services/audit/request-fields.ts";
 import { wireStatusOf } from "../../../server/services/grpc/errors.ts";
 import type { GrpcMethod } from "../../../server/transport/grpc/grpc-method.ts";
+import { noReceiveMemory } from "../../../server/transport/grpc/request-errors.ts";
 import { startLocalMember } from "../../support/local-member.ts";
 import { tempDir } from "../../support/temp-dir.ts";
 import { VirtualClock } from "../../support/virtual-clock.ts";
@@ -387,6 +388,16 @@ test("a user that keeps exceeding a limit cannot flood the audit log", () => {
     log.flush();
     assert.deepEqual([lines.length, lines.at(-1)?.["suppressed"]], [21, 80], details);
   }
+});
+
+test("a user's request that the member had no memory to receive is always audited", () => {
+  const lines: LogFields[] = [];
+  const log = new AuditLog({ write: (line) => lines.push(line), clock: new VirtualClock(), metrics: noMetrics });
+  const observer = auditCalls({}, log.record.bind(log), true);
+  const call = { peer: "host:1", user: "app", request: {}, requestBytes: 0, responseBytes: 0 };
+  for (let i = 0; i < 100; i++)
+    observer.afterHandler?.({ path: "/v3lockpb.Lock/Lock" } as GrpcMethod, noReceiveMemory, call);
+  assert.equal(lines.length, 100);
 });
 
 test("a failed txn is audited with all its writes, and never suppressed, only if it may have been applied", () => {
