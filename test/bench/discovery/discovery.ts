@@ -82,7 +82,7 @@ export async function runDiscovery(args: readonly string[]): Promise<number> {
     { name: "CoreDNS", domain: "skydns.local", port: plainPort },
     { name: "CoreDNS with its cache", domain: "skydns.local", port: cachedPort },
   ];
-  for (const server of servers) await untilAnswered(server);
+  for (const server of servers) await waitForServer(server);
   const rates = new Map(servers.map((server) => [server, [] as number[]]));
   // Run 0 is the warm-up.
   for (let index = 0; index <= options.runs; index++) {
@@ -124,12 +124,12 @@ async function register(client: Client, { services, instances }: Options): Promi
   }
 }
 
-async function untilAnswered({ name, domain, port }: Server): Promise<void> {
+async function waitForServer({ name, domain, port }: Server): Promise<void> {
   const resolver = new Resolver({ timeout: 1_000, tries: 1 });
   resolver.setServers([`127.0.0.1:${port}`]);
-  const isAnswered = async (): Promise<boolean> =>
+  const isResponding = async (): Promise<boolean> =>
     (await resolver.resolve4(`service0.${domain}`).catch(() => [])).length > 0;
-  await waitFor(`${name} answers`, isAnswered, 60_000);
+  await waitFor(`${name} responds`, isResponding, 60_000);
 }
 
 function measure({ name, domain, port }: Server, folder: string, { services, seconds }: Options): number {
