@@ -142,6 +142,7 @@ const layouts: Layouts = {
   "read-response": { session: number, id: number, index: number },
   "newer-term": {},
   "commit-request": { index: number },
+  "commit-offer": { index: number },
 };
 
 // Positions are part of the wire protocol between versions: append only, never reorder.
@@ -154,8 +155,8 @@ const fieldsByType: readonly (readonly (readonly [string, FieldKind<unknown>])[]
 /** How many types of message this build decodes. Any other closes the connection, so the handshake reports this. */
 export const messageTypeCount = messageTypes.length;
 
-/** Whether a peer that has reported `count` decodes the message. Without a report, it has the first 16 types. */
-export const isDecodable = ({ type }: Message, count = 16): boolean => messageTypes.indexOf(type) < count;
+/** Whether a peer that has reported `count` decodes the type. Without a report, it has the first 16 types. */
+export const isDecodable = (type: MessageType, count = 16): boolean => messageTypes.indexOf(type) < count;
 
 export function writeMessage(writer: ByteWriter, message: Message): void {
   const code = messageTypes.indexOf(message.type);

@@ -138,11 +138,12 @@ export class PeerLink {
     }
     const { control, bulk, versions } = this.#state;
     // During a rolling upgrade, the peer may not know a hint, which Raft can do without.
+    const known = messages.filter(({ type }) => isDecodable(type, versions.messageTypes));
     this.#sendOn(
       control,
-      messages.filter((message) => !isBulk(message) && isDecodable(message, versions.messageTypes)),
+      known.filter((message) => !isBulk(message)),
     );
-    this.#sendOn(bulk, messages.filter(isBulk));
+    this.#sendOn(bulk, known.filter(isBulk));
   }
 
   #sendOn(connection: PeerConnection, messages: readonly Message[]): void {

@@ -1,9 +1,10 @@
 // The replica's `Transport` over TCP, with one link to each peer.
 
-import type { Message, SnapshotMessage } from "../core/raft/message.ts";
+import type { Message, MessageType, SnapshotMessage } from "../core/raft/message.ts";
 import { ReplicaError } from "../core/replica/errors.ts";
 import type { PeerAddress, PeerRequest, PeerResponse, Transport } from "../core/replica/transport.ts";
 import type { OutgoingSnapshot } from "../core/wal/snapshot-store.ts";
+import { isDecodable } from "./message-codec.ts";
 import { PeerLink, type PeerLinkContext } from "./peer-link.ts";
 
 export interface PeerTransportOptions extends PeerLinkContext {
@@ -99,6 +100,11 @@ export class PeerTransport implements Transport {
     this.#isCopy = isCopy;
     const reason = new Error(isCopy ? "this process was found to be a copy" : "the markers of a copy were deleted");
     for (const link of this.#links.values()) link.reconnect(reason);
+  }
+
+  decodes(id: bigint, type: MessageType): boolean {
+    const versions = this.#links.get(id)?.versions;
+    return versions !== undefined && isDecodable(type, versions.messageTypes);
   }
 
   buildOf(id: bigint): "same" | "other" | undefined {

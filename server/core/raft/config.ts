@@ -21,6 +21,8 @@ export type RaftOptions = {
    * application calls `announceCommit`. Followers that wait for the index still get it immediately. Default: false.
    */
   readonly holdCommits: boolean;
+  /** Whether a member understands `commit-offer`, which lets it commit together with the leader. Default: none does. */
+  readonly acceptsOffers: (id: MemberId) => boolean;
   /** Maximum size of the entries in one message. A larger entry is sent on its own. Default: 1 MiB. */
   readonly maxAppendBytes: number;
   /** Maximum number of unacknowledged non-empty appends per follower. Default: 256. */
@@ -69,6 +71,7 @@ export const defaultRaftOptions: RaftOptions = {
   heartbeatTicks: 1,
   preVote: true,
   holdCommits: false,
+  acceptsOffers: () => false,
   maxAppendBytes: 1024 * 1024,
   maxInflightMessages: 256,
   maxInflightBytes: 16 * 1024 * 1024,

@@ -30,6 +30,7 @@ export function isWellFormed(message: Message): boolean {
     case "read-response":
       return isCounter(message.session) && isCounter(message.id) && isCounter(message.index);
     case "commit-request":
+    case "commit-offer":
       return isCounter(message.index);
     case "vote-response":
     case "pre-vote-response":

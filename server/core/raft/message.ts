@@ -138,6 +138,12 @@ export type ReadResponseMessage = Envelope & {
 /** Follower to leader: asks for the commit index as soon as it reaches `index`. It is a hint, which may be dropped. */
 export type CommitRequestMessage = Envelope & { readonly type: "commit-request"; readonly index: number };
 
+/**
+ * Leader to follower: the leader's log is durable up to `index`, and the two are a quorum for those entries. Must be sent
+ * only after the save.
+ */
+export type CommitOfferMessage = Envelope & { readonly type: "commit-offer"; readonly index: number };
+
 /** Informs a stale leader of the sender's term. Without it, a member with a higher term could never rejoin. */
 export type NewerTermMessage = Envelope & { readonly type: "newer-term" };
 
@@ -158,7 +164,8 @@ export type Message =
   | ReadRequestMessage
   | ReadResponseMessage
   | NewerTermMessage
-  | CommitRequestMessage;
+  | CommitRequestMessage
+  | CommitOfferMessage;
 
 export type MessageType = Message["type"];
 

@@ -43,10 +43,17 @@ export class Progress {
   probeSent = false;
   /** Forces an append even without new entries or a new commit index, in order to get a response. */
   needsAppend = true;
-  /** The highest commit index sent to the follower. */
+  /** The highest commit index sent or offered to the follower. */
   commitSent = 0;
   /** The commit index that the follower is waiting for, because of its forwarded proposals, reads or watchers. */
   commitAwaited = 0;
+  /** The ticks of the follower's last `commit-request`, and of the last `commit-offer` to it. */
+  commitRequestTicks = Number.NEGATIVE_INFINITY;
+  offerTicks = Number.NEGATIVE_INFINITY;
+  /** The last index that had been sent at the previous heartbeat. */
+  sentAtHeartbeat = 0;
+  /** The tick of the last heartbeat at which the follower had not acknowledged `sentAtHeartbeat`. */
+  lagTicks = Number.NEGATIVE_INFINITY;
   /** The highest commit index that the follower has reported as durable. Never decreases. */
   durableCommit = 0;
   /** The latest ReadIndex round that the follower has acknowledged. Never decreases. */

@@ -227,6 +227,11 @@ export class RaftLog {
     return first !== undefined && first <= this.#committed;
   }
 
+  /** The last index before the first configuration change that is not applied, committed or not. */
+  get lastBeforeConfChange(): number {
+    return (this.#confChanges[0] ?? this.lastIndex + 1) - 1;
+  }
+
   /** Whether a configuration change after index `commit` is committed. */
   hasConfChangeCommittedAfter(commit: number): boolean {
     return (

@@ -25,6 +25,8 @@ export type Leadership = {
   heartbeatElapsed: number;
   /** The commit index that the application has asked to be sent to all followers. */
   commitToAnnounce: number;
+  /** The highest index of a `commit-offer`. A follower may have committed it without this leader's knowledge. */
+  offered: number;
   /**
    * Index of the change that removed this leader from the voters. It stays leader until the others no longer need it.
    */
@@ -52,6 +54,8 @@ export class RaftState {
   leader: MemberId | undefined;
   leadership: Leadership | undefined;
   suspicion: Suspicion | undefined;
+  /** The highest index that the leader of this term has offered to this follower. */
+  offeredCommit = 0;
 
   /** Messages to send with the next `Ready`. */
   outbox: Message[] = [];
@@ -179,6 +183,7 @@ export class RaftState {
       transferTicks: 0,
       heartbeatElapsed: 0,
       commitToAnnounce: 0,
+      offered: 0,
       removedAt: undefined,
     };
     this.forwardDeduplicator.open(this.term);
@@ -209,6 +214,7 @@ export class RaftState {
     this.role = role;
     this.leader = leader;
     this.leadership = undefined;
+    this.offeredCommit = 0;
     this.suspicion = undefined;
   }
 

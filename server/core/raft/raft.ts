@@ -1,6 +1,7 @@
 // Entry points for messages and ticks. Terms are compared here for every message (Raft §5.1), and vote requests are
 // handled here for every role. Everything else is dispatched to the step file of the current role.
 
+import { takeOffer } from "./commit-offers.ts";
 import { precedesRival, tickSuspicion, yieldToRival } from "./early-election.ts";
 import { checkAcknowledged } from "./lost-entries.ts";
 import { adoptConfState } from "./membership.ts";
@@ -158,4 +159,5 @@ export function saved(raft: RaftState, id: number): void {
   const { term, vote } = outcome.hardState;
   if (raft.role === "candidate" && term === raft.term && vote === raft.id) countOwnVote(raft);
   else if (raft.role === "leader") updateOwnMatch(raft);
+  else takeOffer(raft);
 }

@@ -1,6 +1,7 @@
 // The public interface of a Raft node. Input arrives through its methods, and output is collected with `ready()`.
 // Synchronous and deterministic: the same calls and the same random source produce the same output.
 import { assertSafeInteger } from "../../../lib/assert.ts";
+import { readIndexOf } from "./commit-offers.ts";
 import type { ConfChange } from "./conf-change.ts";
 import { encodeConfChange } from "./conf-change-codec.ts";
 import type { RaftConfig } from "./config.ts";
@@ -115,7 +116,7 @@ export class RawNode {
     if (raft.leadership !== undefined)
       raft.reads.add(
         { from: raft.id, session: raft.localReads.session, id },
-        raft.log.committed,
+        readIndexOf(raft),
         hasCommittedInTerm(raft),
       );
     return { kind: "accepted", id };

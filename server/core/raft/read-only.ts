@@ -117,12 +117,12 @@ export class LocalReads {
     return this.#open.length > 0 && (this.#open.at(-1) as number) > this.#idSent;
   }
 
-  /** Confirms all pending reads up to `id` with the read index `index`. */
-  confirmed(session: number, id: number, index: number): void {
+  /** Confirms all pending reads up to `id` with the read index `index`, from the leader of `term`. */
+  confirmed(session: number, id: number, { index, term }: { readonly index: number; readonly term: number }): void {
     if (session !== this.session) return;
     const rest = this.#open.findIndex((open) => open > id);
     for (const open of this.#open.splice(0, rest === -1 ? this.#open.length : rest))
-      this.#states.push({ kind: "confirmed", id: open, index });
+      this.#states.push({ kind: "confirmed", id: open, index, term });
   }
 
   /** Drops all pending reads after a change of leader or term. */

@@ -40,8 +40,11 @@ export type Save = {
 
 /** The result of a `readIndex()` call. */
 export type ReadState =
-  /** The read is linearizable once `index` has been applied locally. */
-  | { readonly kind: "confirmed"; readonly id: number; readonly index: number }
+  /**
+   * The read is linearizable once `index` has been applied locally, or an entry of a term after `term`. The index may
+   * not be committed yet, and the log of the next leader may end before it.
+   */
+  | { readonly kind: "confirmed"; readonly id: number; readonly index: number; readonly term: number }
   /** The leader changed. Retry with a new `readIndex()` call. */
   | { readonly kind: "dropped"; readonly id: number };
 

@@ -1,5 +1,6 @@
 // The leader's sending side: appends, snapshots, heartbeats and advancing the commit index. Appends are not sent while
 // a message is being handled but when the next `Ready` is built, which batches many proposals into one append.
+import { dueOffer, readIndexOf, sendOffer } from "./commit-offers.ts";
 import { membersOf } from "./conf-change.ts";
 import type { Progress } from "./progress.ts";
 import type { RaftState } from "./raft-state.ts";
@@ -17,16 +18,20 @@ const maxProbeBytes = 1024;
  */
 const maxAppendReads = 8;
 
-/** Queues all appends that are due. */
+/** Queues all appends and commit offers that are due. */
 export function sendAppends(raft: RaftState): void {
   raft.appendsDue = false;
-  for (const progress of raft.tracker.members)
-    if (progress.id !== raft.id) while (isAppendDue(raft, progress) && sendAppend(raft, progress));
+  for (const progress of raft.tracker.members) {
+    if (progress.id === raft.id) continue;
+    sendOffer(raft, progress);
+    while (isAppendDue(raft, progress) && sendAppend(raft, progress));
+  }
 }
 
 /** Whether `sendAppends` would send anything. */
 export function hasAppendsDue(raft: RaftState): boolean {
-  return raft.tracker.members.some((progress) => progress.id !== raft.id && isAppendDue(raft, progress));
+  const isDue = (progress: Progress): boolean => isAppendDue(raft, progress) || dueOffer(raft, progress) !== undefined;
+  return raft.tracker.members.some((progress) => progress.id !== raft.id && isDue(progress));
 }
 
 function isAppendDue(raft: RaftState, progress: Progress): boolean {
@@ -178,7 +183,7 @@ export function confirmReads(raft: RaftState): void {
 
 export function respondToRead(raft: RaftState, { from, session, id }: ReadRequest, index: number): void {
   if (from === raft.id) {
-    raft.localReads.confirmed(session, id, index);
+    raft.localReads.confirmed(session, id, { index, term: raft.term });
     return;
   }
   raft.send({ type: "read-response", from: raft.id, to: from, term: raft.term, session, id, index });
@@ -202,6 +207,6 @@ export function advanceCommit(raft: RaftState): boolean {
   if (raft.log.term(index) !== raft.term) return false;
   raft.log.commitTo(index);
   raft.appendsDue = true;
-  raft.reads.termCommitted(index);
+  raft.reads.termCommitted(readIndexOf(raft));
   return true;
 }

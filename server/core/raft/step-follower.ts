@@ -1,5 +1,6 @@
 // Message handling on a follower: appends, heartbeats, snapshots and `timeout-now`.
 
+import { takeOffer } from "./commit-offers.ts";
 import { membersOf } from "./conf-change.ts";
 import { countEarlyPreVote } from "./early-election.ts";
 import type { AppendMessage, HeartbeatMessage, Message, SnapshotMessage } from "./message.ts";
@@ -9,6 +10,10 @@ import { campaign } from "./step-candidate.ts";
 /** Handles current-term messages other than those that `stepFromLeader` handles. */
 export function stepFollower(raft: RaftState, message: Message): void {
   switch (message.type) {
+    case "commit-offer":
+      raft.offeredCommit = Math.max(raft.offeredCommit, message.index);
+      takeOffer(raft);
+      return;
     case "timeout-now":
       if (message.from === raft.leader) campaign(raft, true);
       return;
@@ -19,7 +24,7 @@ export function stepFollower(raft: RaftState, message: Message): void {
       raft.forwards.rejected(message);
       return;
     case "read-response":
-      raft.localReads.confirmed(message.session, message.id, message.index);
+      raft.localReads.confirmed(message.session, message.id, message);
       return;
     default:
       return;

@@ -1,5 +1,6 @@
 // The leader's handling of proposals, follower responses and ticks.
 import { assert } from "../../../lib/assert.ts";
+import { isQuorumWith, readIndexOf, recordLag } from "./commit-offers.ts";
 import { checkConfChange, maybeStepDown } from "./membership.ts";
 import type {
   AppendAcceptedMessage,
@@ -68,6 +69,7 @@ export function stepLeader(raft: RaftState, leadership: Leadership, message: Mes
       handleReadRequest(raft, message);
       return;
     case "commit-request":
+      progress.commitRequestTicks = raft.nowTicks;
       awaitCommit(raft, progress, Math.min(message.index, raft.log.lastIndex));
       return;
     default:
@@ -81,10 +83,10 @@ export function stepLeader(raft: RaftState, leadership: Leadership, message: Mes
  * quorum, a heartbeat round would prove nothing more.
  */
 function handleReadRequest(raft: RaftState, request: ReadRequest): void {
-  const isQuorum = raft.tracker.reachedByQuorum(({ id }) => Number(id === raft.id || id === request.from)) === 1;
+  const isQuorum = isQuorumWith(raft, request.from);
   const isCommitCurrent = hasCommittedInTerm(raft);
-  if (isQuorum && isCommitCurrent) respondToRead(raft, request, raft.log.committed);
-  else if (raft.reads.length < raft.options.maxReads) raft.reads.add(request, raft.log.committed, isCommitCurrent);
+  if (isQuorum && isCommitCurrent) respondToRead(raft, request, readIndexOf(raft));
+  else if (raft.reads.length < raft.options.maxReads) raft.reads.add(request, readIndexOf(raft), isCommitCurrent);
 }
 
 function handleAccepted(
@@ -241,6 +243,7 @@ export function tickLeader(raft: RaftState, leadership: Leadership): void {
     leadership.transferee = undefined;
   if (++leadership.heartbeatElapsed < heartbeatTicks) return;
   leadership.heartbeatElapsed = 0;
+  recordLag(raft);
   sendHeartbeats(raft);
 }
 
@@ -249,5 +252,8 @@ export function updateOwnMatch(raft: RaftState): void {
   const own = raft.tracker.progress(raft.id);
   if (own === undefined) return;
   assert(raft.role === "leader", () => `${raft.role} ${raft.id} updated its own progress, but is not leader`);
-  if (own.accepted(raft.log.durable)) advanceCommit(raft);
+  if (!own.accepted(raft.log.durable)) return;
+  // The entries can now be offered.
+  raft.appendsDue = true;
+  advanceCommit(raft);
 }

@@ -5,6 +5,7 @@ import type { Counter, Metrics } from "../../../lib/metrics.ts";
 import type { Clock, Timer } from "../../../lib/time/clock.ts";
 import type { RawNode } from "../raft/raw-node.ts";
 import type { ReadState } from "../raft/ready.ts";
+import type { EntryId } from "../raft/types.ts";
 import { ReplicaError } from "./errors.ts";
 
 export interface ReadIndexOptions {
@@ -12,7 +13,8 @@ export interface ReadIndexOptions {
   readonly clock: Clock;
   readonly metrics: Metrics;
   readonly timeoutMs: number;
-  readonly appliedIndex: () => number;
+  /** The last applied entry. */
+  readonly applied: () => EntryId;
   /**
    * Whether this member is the leader and only member, and has applied an entry of its term. Every acknowledged write
    * has then been applied here, so reads need no round trip.
@@ -30,6 +32,9 @@ interface Batch {
   isSlow: boolean;
 }
 
+/** Once an entry of a later term is applied, so is everything that was ever committed in the read's term. */
+const isCovered = (read: EntryId, applied: EntryId): boolean => read.index <= applied.index || read.term < applied.term;
+
 /** Interval for checking deadlines. A batch that has no response after this long is counted as slow, as in etcd. */
 const checkMs = 500;
 
@@ -45,7 +50,7 @@ export class ReadIndex {
    */
   readonly #requested = new Map<number, Batch>();
   /** Confirmed reads that wait for their index to be applied. */
-  #confirmed: { readonly index: number; readonly batch: Batch }[] = [];
+  #confirmed: { readonly read: EntryId; readonly batch: Batch }[] = [];
   #timer: Timer | undefined;
   #isClosed = false;
 
@@ -89,15 +94,16 @@ export class ReadIndex {
       if (batch === undefined) continue;
       this.#requested.delete(state.id);
       if (state.kind === "dropped") this.#requestAgain(batch);
-      else if (state.index <= this.#options.appliedIndex()) batch.deferred.resolve();
-      else this.#confirmed.push({ index: state.index, batch });
+      else if (isCovered(state, this.#options.applied())) batch.deferred.resolve();
+      else this.#confirmed.push({ read: state, batch });
     }
   }
 
-  onApplied(index: number): void {
+  onApplied(): void {
     if (this.#confirmed.length === 0) return;
-    const ready = this.#confirmed.filter((waiting) => waiting.index <= index);
-    this.#confirmed = this.#confirmed.filter((waiting) => waiting.index > index);
+    const applied = this.#options.applied();
+    const ready = this.#confirmed.filter(({ read }) => isCovered(read, applied));
+    this.#confirmed = this.#confirmed.filter(({ read }) => !isCovered(read, applied));
     for (const { batch } of ready) batch.deferred.resolve();
   }
 

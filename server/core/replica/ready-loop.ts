@@ -119,6 +119,7 @@ export class ReadyLoop {
       this.#beginning = undefined;
       this.#options.installSnapshot(beginning.snapshot);
     }
+    this.catchUp();
     this.#options.node.onSaved(saveId);
     this.run();
   }

@@ -3,7 +3,7 @@
 
 import type { Counter } from "../../../lib/metrics.ts";
 import { RawNode } from "../raft/raw-node.ts";
-import type { Entry, RoleState, SnapshotMeta } from "../raft/types.ts";
+import type { Entry, EntryId, RoleState, SnapshotMeta } from "../raft/types.ts";
 import { type Principal, systemUser } from "../state/auth/auth-command.ts";
 import { dependsOnLeaseKeys } from "../state/auth/authorize.ts";
 import type { Alarm, Command, LeaseCheckpoint, MembershipCommand } from "../state/command.ts";
@@ -107,8 +107,11 @@ export class Replica {
     const proposer = options.random.fork("proposals").below(0x1_0000_0000);
     this.#proposals = new ProposalTable({ proposer, clock, timeoutMs, metrics });
     this.#route = this.#createRoute(options);
-    this.#linearizable = this.#createReadIndex(options, timeoutMs, () => machine.appliedIndex);
-    this.#leadership = this.#createReadIndex(options, timeoutMs, () => Number.POSITIVE_INFINITY);
+    this.#linearizable = this.#createReadIndex(options, timeoutMs, () => ({
+      index: machine.appliedIndex,
+      term: machine.appliedTerm,
+    }));
+    this.#leadership = this.#createReadIndex(options, timeoutMs, () => ({ index: Number.POSITIVE_INFINITY, term: 0 }));
     this.#flusher = this.#createFlusher(options);
     this.health = this.#createHealth(options);
     this.#walRetention = this.#createWalRetention(options);
@@ -127,7 +130,8 @@ export class Replica {
     this.peerHandler = this.#createPeerHandler(options);
   }
 
-  #createNode({ config, machine, wal, confState, memory, random }: ReplicaOptions, tickMs: number): RawNode {
+  #createNode(options: ReplicaOptions, tickMs: number): RawNode {
+    const { config, machine, wal, transport, confState, memory, random } = options;
     return new RawNode({
       ...memory?.raft,
       id: this.memberId,
@@ -146,6 +150,7 @@ export class Replica {
       removed: machine.members.removedIds(),
       preVote: config.preVote,
       holdCommits: true,
+      acceptsOffers: (id) => transport.decodes(id, "commit-offer"),
       heartbeatTicks: ticksPerHeartbeat,
       electionTicks: Math.max(ticksPerHeartbeat + 1, Math.round(config.electionTimeoutMs / tickMs)),
     });
@@ -164,10 +169,10 @@ export class Replica {
     });
   }
 
-  #createReadIndex({ clock, metrics }: ReplicaOptions, timeoutMs: number, appliedIndex: () => number): ReadIndex {
+  #createReadIndex({ clock, metrics }: ReplicaOptions, timeoutMs: number, applied: () => EntryId): ReadIndex {
     const isSingleMemberLeader = () => this.isSingleMemberLeader;
     const schedule = () => this.#readyLoop.schedule();
-    return new ReadIndex({ node: this.#node, clock, metrics, timeoutMs, appliedIndex, isSingleMemberLeader, schedule });
+    return new ReadIndex({ node: this.#node, clock, metrics, timeoutMs, applied, isSingleMemberLeader, schedule });
   }
 
   #createFlusher({ backend, memory, clock, logger }: ReplicaOptions): Flusher {
@@ -684,7 +689,7 @@ export class Replica {
     this.#node.onApplied(index);
     this.lessor.onApplied(this.machine.appliedTerm);
     this.#pendingLeaseChanges.onApplied(index);
-    this.#linearizable.onApplied(index);
+    this.#linearizable.onApplied();
     // An entry keeps the whole buffer alive that it arrived in, so it leaves the cache as soon as nobody needs it.
     this.#options.wal.forget(Math.min(index, this.#node.straggler?.after ?? index));
     this.#flusher.onWrites();
@@ -699,7 +704,7 @@ export class Replica {
     if (this.#isClosed) return;
     this.#node.onApplied(snapshot.index);
     this.#readyLoop.schedule();
-    this.#linearizable.onApplied(snapshot.index);
+    this.#linearizable.onApplied();
     this.#measureStore();
     this.maintenance.onStateReplaced();
   }

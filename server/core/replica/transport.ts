@@ -1,7 +1,7 @@
 // The replica's interface to its peers: Raft messages, which may be lost; requests, which get a response or fail; and
 // snapshots, which arrive completely or not at all. Implemented over TCP by peers/, and in memory by the simulator.
 
-import type { Message, SnapshotMessage } from "../raft/message.ts";
+import type { Message, MessageType, SnapshotMessage } from "../raft/message.ts";
 import type { OutgoingSnapshot, SnapshotFile, SnapshotWriter } from "../wal/snapshot-store.ts";
 import type { KeyHash } from "./maintenance/key-hashes.ts";
 
@@ -56,9 +56,11 @@ export type PeerResponse =
 
 /**
  * Whether a message belongs to the stream of log entries, which can saturate a link. Empty appends do too, because a
- * follower rejects one that overtakes its predecessors.
+ * follower rejects one that overtakes its predecessors. A commit offer is of no use before its entries, and shares a frame
+ * with the next ones.
  */
-export const isBulk = ({ type }: Message): boolean => type === "append" || type === "propose";
+export const isBulk = ({ type }: Message): boolean =>
+  type === "append" || type === "propose" || type === "commit-offer";
 
 export interface Transport {
   /**
@@ -81,6 +83,8 @@ export interface Transport {
   sendSnapshot(message: SnapshotMessage, snapshot: OutgoingSnapshot): Promise<void>;
   /** Returns the age of the connection to a peer, in milliseconds, or undefined if it is disconnected. */
   connectedMs(id: bigint): number | undefined;
+  /** Whether a peer is connected, and has reported that it decodes messages of this type. */
+  decodes(id: bigint, type: MessageType): boolean;
   /** Whether a peer runs the same build as this member. Undefined if it is disconnected or too old to report its build. */
   buildOf?(id: bigint): "same" | "other" | undefined;
   /** For each peer that has reported its wall clock, returns that time minus this member's monotonic time. */

@@ -20,7 +20,7 @@ export const replicaMutants: readonly Mutant[] = [
     name: "replica/read-before-applied",
     description: "A linearizable read is served before the member has applied the read index.",
     file: "server/core/replica/read-index.ts",
-    line: "else if (state.index <= this.#options.appliedIndex()) batch.deferred.resolve();",
+    line: "else if (isCovered(state, this.#options.applied())) batch.deferred.resolve();",
     broken: "else if (true) batch.deferred.resolve();",
   },
   {

@@ -269,6 +269,10 @@ export class SimTransport implements Transport {
     }
   }
 
+  decodes(id: bigint): boolean {
+    return this.connectedMs(id) !== undefined;
+  }
+
   buildOf(id: bigint): "same" | undefined {
     return this.connectedMs(id) === undefined ? undefined : "same";
   }

@@ -65,6 +65,7 @@ function drawBody(message: Message): string {
     case "propose-rejected":
       return ` number ${message.sequence}, ${message.count} of them: ${message.reason}`;
     case "commit-request":
+    case "commit-offer":
       return ` at ${message.index}`;
     case "read-request":
       return ` read ${message.id}`;

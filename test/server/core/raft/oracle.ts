@@ -109,6 +109,10 @@ export class Oracle implements HostObserver {
         if (hardState.term === message.term)
           assert(host.disk.lastIndex() >= message.index, `${host.id} accepted ${message.index} before saving it`);
         return;
+      case "commit-offer":
+        if (hardState.term === message.term)
+          assert(host.disk.lastIndex() >= message.index, `${host.id} offered ${message.index} before saving it`);
+        return;
       default:
     }
   }

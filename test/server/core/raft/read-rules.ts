@@ -94,7 +94,7 @@ export const readRules: readonly Rule[] = [
     assert.deepEqual(host.readStates, []);
     host.node.step(answered(3n, term, round));
     host.settle();
-    assert.deepEqual(host.readStates, [{ kind: "confirmed", id: read, index: 2 }]);
+    assert.deepEqual(host.readStates, [{ kind: "confirmed", id: read, index: 2, term: 2 }]);
   }),
 
   rule("§6.4: a deposed leader that is unaware of it confirms no read", () => {
@@ -127,7 +127,7 @@ export const readRules: readonly Rule[] = [
     host.node.step(accepted(2n, term, 4));
     host.node.step(answered(2n, term, roundOf(host)));
     host.settle();
-    assert.deepEqual(host.readStates, [{ kind: "confirmed", id: read, index: 4 }]);
+    assert.deepEqual(host.readStates, [{ kind: "confirmed", id: read, index: 4, term: 3 }]);
   }),
 
   rule("answers to a round from before a read confirm nothing for it, however late they come", () => {
@@ -206,7 +206,7 @@ export const readRules: readonly Rule[] = [
     group.tick(5);
     assert.deepEqual(
       group.host(2n).readStates,
-      reads.map((read) => ({ kind: "confirmed", id: read, index: 3 })),
+      reads.map((read) => ({ kind: "confirmed", id: read, index: 3, term: 2 })),
     );
     assert.equal(lost, 3);
   }),
@@ -256,7 +256,7 @@ export const readRules: readonly Rule[] = [
       group.trace.map(({ type }) => type),
       ["read-request", "read-response"],
     );
-    assert.deepEqual(group.host(2n).readStates, [{ kind: "confirmed", id: read, index: 2 }]);
+    assert.deepEqual(group.host(2n).readStates, [{ kind: "confirmed", id: read, index: 2, term: 2 }]);
   }),
 
   rule("a follower's read waits for the first commit of the term", () => {

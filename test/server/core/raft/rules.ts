@@ -5,6 +5,7 @@ import { earlyElectionRules } from "./early-election-rules.ts";
 import { electionRules } from "./election-rules.ts";
 import { logRules } from "./log-rules.ts";
 import { memberRules } from "./member-rules.ts";
+import { offerRules } from "./offer-rules.ts";
 import { readRules, readSweeps } from "./read-rules.ts";
 import type { Rule } from "./rule.ts";
 import { snapshotRules } from "./snapshot-rules.ts";
@@ -15,6 +16,7 @@ export const rules: readonly Rule[] = [
   ...logRules,
   ...readRules,
   ...commitRules,
+  ...offerRules,
   ...memberRules,
   ...snapshotRules,
   ...readSweeps,

@@ -11,7 +11,7 @@ class Scene {
   readonly asked: number[] = [];
   hasLeader = true;
   isSingleMemberLeader = false;
-  applied = 10;
+  applied = { index: 10, term: 2 };
   slowCount = 0;
   readonly reads: ReadIndex;
 
@@ -30,7 +30,7 @@ class Scene {
         counter: (name) => ({ add: (count) => void (this.slowCount += name.includes("slow") ? count : 0) }),
       },
       timeoutMs: 7000,
-      appliedIndex: () => this.applied,
+      applied: () => this.applied,
       isSingleMemberLeader: () => this.isSingleMemberLeader,
       schedule: () => this.clock.nextTurn(() => this.reads.request()),
     });
@@ -53,12 +53,12 @@ class Scene {
   }
 
   confirm(id: number, index: number): void {
-    this.reads.onReadStates([{ kind: "confirmed", id, index } as never]);
+    this.reads.onReadStates([{ kind: "confirmed", id, index, term: 2 }]);
   }
 
-  apply(index: number): void {
-    this.applied = index;
-    this.reads.onApplied(index);
+  apply(index: number, term = 2): void {
+    this.applied = { index, term };
+    this.reads.onApplied();
   }
 }
 
@@ -175,4 +175,17 @@ test("a read counts as slow once, whether it waits for a leader or for its respo
     await scene.clock.advance(2000);
     assert.equal(scene.slowCount, 1);
   }
+});
+
+test("a confirmed read ends when an entry of a later term is applied, although the log ends before its index", async () => {
+  const scene = new Scene();
+  const read = scene.read();
+  await scene.clock.settle();
+  scene.confirm(1, 20);
+  scene.apply(11);
+  await scene.clock.settle();
+  assert.equal(read.state(), "waits");
+  scene.apply(12, 3);
+  await scene.clock.settle();
+  assert.equal(read.state(), "read");
 });

@@ -354,6 +354,7 @@ export class WorldMember {
         }
         handler.onSnapshot(message, await writer.finishRaw());
       },
+      decodes: () => true,
       connectedMs: (id) => {
         if (this.connectedMs !== undefined) return this.connectedMs(id);
         return handlerOf(id) === undefined ? undefined : 60_000;

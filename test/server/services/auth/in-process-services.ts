@@ -99,6 +99,7 @@ export class InProcessServices {
         call: () => assert.fail("unexpected peer call"),
         sendSnapshot: () => assert.fail("unexpected snapshot transfer"),
         connectedMs: () => undefined,
+        decodes: () => false,
         close: async () => undefined,
       }),
       onEvents: () => undefined,
