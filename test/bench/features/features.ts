@@ -3,9 +3,9 @@
 import { warmUp } from "../jobs/jobs.ts";
 import { inOrderOfRun } from "../lib/run-order.ts";
 import { formatTable } from "../lib/text-table.ts";
-import { listOf, UsageError } from "../options.ts";
+import { listOf, parseFlags, UsageError } from "../options.ts";
 import { addFigures } from "../realistic/results.ts";
-import { comparisonUsage, parseComparison } from "../systems/options.ts";
+import { comparisonFlags, comparisonOf, comparisonUsage } from "../systems/options.ts";
 import { kindOf, type SystemName, Systems } from "../systems/systems.ts";
 import type { Row } from "./bench.ts";
 import type { Request, Response } from "./client.ts";
@@ -30,7 +30,7 @@ function rowsNamed(word: string): readonly Row[] {
 }
 
 export async function runFeatures(args: readonly string[]): Promise<number> {
-  const options = parseComparison(args, featureSystems);
+  const options = comparisonOf(parseFlags(args, comparisonFlags), featureSystems);
   if (options.help) {
     process.stdout.write(featuresUsage);
     return 0;

@@ -7,15 +7,20 @@ export interface Request {
   readonly access: Access;
   readonly rowNames: readonly string[];
   readonly durationMs: number;
+  /** The members that clients connect to in turn. 0 is the leader. */
+  readonly members: readonly number[];
 }
 
-const { access, rowNames, durationMs } = JSON.parse(process.argv[2]!) as Request;
+const { access, rowNames, durationMs, members } = JSON.parse(process.argv[2]!) as Request;
+const endpoints = members.map((member) => [access.endpoint, ...access.followers][member]!);
 const stores: Store[] = [];
+let clients = 0;
 
 async function open(): Promise<Store> {
+  const endpoint = endpoints[clients++ % endpoints.length]!;
   // The import is part of the row `startup`.
   const library: { open: OpenStore } = await import(`./stores/${access.kind}.ts`);
-  const store = await library.open(access);
+  const store = await library.open({ ...access, endpoint });
   stores.push(store);
   return store;
 }

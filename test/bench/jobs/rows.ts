@@ -114,7 +114,7 @@ async function locks(job: Job, names: number): Promise<number> {
   return rateOf(job, range(names).map(callerOf));
 }
 
-async function handoffs(job: Job): Promise<number> {
+async function handoffs(job: Job, clients: number): Promise<number> {
   let isHeld = false;
   const hold = async (): Promise<void> => {
     assert(!isHeld, "two clients hold one lock");
@@ -123,7 +123,7 @@ async function handoffs(job: Job): Promise<number> {
     await nextTurn();
     isHeld = false;
   };
-  const stores = await times(8, job.open);
+  const stores = await times(clients, job.open);
   const callers = stores.map((store) => () => store.runExclusive(job.name, hold));
   return rateOf(job, callers);
 }
@@ -149,6 +149,19 @@ export const rows: readonly Row[] = [
   { name: "lock-occasional", title: "A lock every 20 ms: lock and unlock, ms", measure: occasionalLock },
   { name: "lock", title: "Locks per second, one at a time", isRate: true, measure: (job) => locks(job, 1) },
   { name: "lock-50", title: "Locks per second, 50 names", isRate: true, measure: (job) => locks(job, 50) },
-  { name: "handoff", title: "Handoffs per second, 8 clients", isRate: true, waits: true, measure: handoffs },
+  {
+    name: "handoff",
+    title: "Handoffs per second, 8 clients",
+    isRate: true,
+    waits: true,
+    measure: (job) => handoffs(job, 8),
+  },
+  {
+    name: "handoff-2",
+    title: "Handoffs per second, 2 clients",
+    isRate: true,
+    waits: true,
+    measure: (job) => handoffs(job, 2),
+  },
   { name: "startup", title: "Import, connect and first lock, ms", measure: firstLock },
 ];

@@ -44,6 +44,7 @@ const overviewRows = ["put", "get", "put-lone-3-warm", "list-paged", "delete-pre
 const sections: { readonly [name: string]: () => string } = {
   recordings: recordingsTable,
   jobs: () => jobsTable(recorded("jobs")),
+  loopback: () => jobsTable(recorded("loopback")),
   "readme-crash": () => readmeCrashSentence(recorded("crash")),
   features: () => featuresTable(recorded("features")),
   overview: () => comparisonTable(recorded("realistic"), rowsNamed(...overviewRows)),

@@ -48,7 +48,8 @@ const flagsOf = ({ etcdDir, runs }: Plan, defaultRuns: number): string[] => [
 /** Each writes its samples to `out`, and resolves with an exit status. */
 const parts: { readonly [Name in PartName]: (plan: Plan) => Promise<number> } = {
   // ZooKeeper's JVM needs the long warm-up.
-  jobs: (plan) => runJobs([...flagsOf(plan, 3), "--warm-up=20", `--out=${plan.out}`]),
+  jobs: (plan) => runJobs([...flagsOf(plan, 3), "--warm-up=20", "--delay=1", `--out=${plan.out}`]),
+  loopback: (plan) => runJobs([...flagsOf(plan, 3), "--warm-up=20", "--leader-only", `--out=${plan.out}`]),
   features: (plan) => runFeatures([...flagsOf(plan, 3), "--warm-up=10", `--out=${plan.out}`]),
   sdk: async (plan) => collect(plan, runSdk, [...flagsOf(plan, 3), "--seconds=1"], { redis: await redisVersion() }),
   async contention(plan) {

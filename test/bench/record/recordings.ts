@@ -5,6 +5,7 @@ import { type Results, readResults } from "../realistic/results.ts";
 
 export const partNames = [
   "jobs",
+  "loopback",
   "features",
   "sdk",
   "contention",

@@ -63,7 +63,9 @@ export async function startConsul({ workDir, started }: Site): Promise<System> {
         const checks = await response.text();
         return response.ok && checks.match(/"serfHealth"/g)?.length === members.length;
       });
-      return { kind: "consul", endpoint: `http://${host}:${leader!.http}`, directory, dnsPort: leader!.dns };
+      const urlOf = ({ http }: { http: number }): string => `http://${host}:${http}`;
+      const followers = members.filter((member) => member !== leader).map(urlOf);
+      return { kind: "consul", endpoint: urlOf(leader!), followers, directory, dnsPort: leader!.dns };
     },
   };
 }

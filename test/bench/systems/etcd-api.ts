@@ -23,7 +23,7 @@ export async function startMembers(target: BenchTarget, directory: string, site:
         const state = exitCause === null ? "is running" : `has exited with ${exitCause}`;
         throw new Error(`failed to resume ${target.name}: its first member ${state}\n${log.slice(-4000)}`, { cause });
       });
-      return { kind: target.kind, endpoint: endpoints[0]!, directory };
+      return { kind: target.kind, endpoint: endpoints[0]!, followers: endpoints.slice(1), directory };
     },
   };
 }

@@ -21,7 +21,7 @@ export async function startOneRedis({ workDir, started }: Site): Promise<System>
     suspend: () => child.suspend(),
     async resume() {
       child.resume();
-      return { kind: "redis", endpoint: endpoints[0]! };
+      return { kind: "redis", endpoint: endpoints[0]!, followers: [] };
     },
   };
 }

@@ -3,8 +3,10 @@
 /** What a client process needs to reach a system. */
 export interface Access {
   readonly kind: "quorate" | "etcd" | "consul" | "zookeeper" | "redis";
-  /** The leader's URL. Every library gets the leader, because a follower forwards requests. */
+  /** The leader's URL. */
   readonly endpoint: string;
+  /** The URLs of the other members. */
+  readonly followers: readonly string[];
   /** The built checkout of Quorate, or the directory of another system's programs. */
   readonly directory?: string;
   /** The UDP port at which a member serves DNS. */

@@ -51,10 +51,11 @@ export class Systems implements AsyncDisposable {
   readonly #site: Site;
   readonly #systems = new Map<SystemName, System>();
 
-  constructor() {
+  /** `network` is added to the description of the machine. */
+  constructor(network?: string) {
     const workDir = mkdtempSync(join(tmpdir(), "quorate-bench-"));
     this.#site = { workDir, started: [] };
-    this.results = { machine: describeMachine(workDir), servers: {}, samples: {} };
+    this.results = { machine: [describeMachine(workDir), network ?? []].flat().join(", "), servers: {}, samples: {} };
     // The servers are killed on exit too. A suspended one would otherwise stay forever.
     process.once("exit", () => rmSync(workDir, { recursive: true, force: true, maxRetries: 3 }));
     for (const signal of ["SIGINT", "SIGTERM"]) process.once(signal, () => process.exit(1));

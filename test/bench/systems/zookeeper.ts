@@ -57,7 +57,8 @@ export async function startZooKeeper({ workDir, started }: Site): Promise<System
         leader = (await Promise.all(clientPorts.map(statusOf))).findIndex((status) => status.includes("Mode: leader"));
         return leader !== -1;
       });
-      return { kind: "zookeeper", endpoint: `tcp://${host}:${clientPorts[leader]}` };
+      const urls = clientPorts.map((port) => `tcp://${host}:${port}`);
+      return { kind: "zookeeper", endpoint: urls[leader]!, followers: urls.toSpliced(leader, 1) };
     },
   };
 }

@@ -1,0 +1,3 @@
+module delay-line
+
+go 1.27.0
