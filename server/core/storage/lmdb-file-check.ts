@@ -159,7 +159,7 @@ class FileCheck {
 
   #read(position: number, length: number): DataView {
     const bytes = new Uint8Array(length);
-    this.#expect(readFully(this.#descriptor, bytes, position), `the content at byte ${position}`);
+    this.#expect(readFully(this.#descriptor, [bytes], position), `the content at byte ${position}`);
     return new DataView(bytes.buffer);
   }
 

@@ -13,12 +13,16 @@ import type { TableName } from "./tables.ts";
 const cacheBytes = 4 * 2 ** 20;
 /** Enough for several million keys. */
 const maxCountedBranches = 1024;
+/** A system call costs about twice as much as copying one page, so a long scan reads adjacent leaves together. */
+const maxPagesPerRead = 16;
 
 class CachedPage extends Page {
   /** The page is verified for this position in its tree. `number` is -1 if it is not verified. */
   number = -1;
   parent = 0;
   indexInParent = 0;
+  /** The page that was read ahead into this slot and has not been verified yet, or -1. */
+  unverifiedNumber = -1;
   /** Whether the checksum of each row has been verified. */
   readonly verifiedRows = new Uint8Array(this.bytes.length / nodeHeaderBytes);
 }
@@ -59,6 +63,20 @@ export class PageView {
     return this.#cache[slot];
   }
 
+  /** Reads `count` adjacent pages into their slots, unverified. Returns false if the file ends before them. */
+  readPages(first: number, count: number): boolean {
+    const { descriptor, pageBytes } = this.file;
+    const targets: Buffer[] = [];
+    for (let number = first; number < first + count; number++) {
+      const page = this.slotOf(number);
+      page.number = page.unverifiedNumber = -1;
+      targets.push(page.bytes);
+    }
+    if (!readFully(descriptor, targets, first * pageBytes)) return false;
+    for (let number = first; number < first + count; number++) this.slotOf(number).unverifiedNumber = number;
+    return true;
+  }
+
   leafRowsOf({ number, count }: CachedPage): Uint16Array {
     if (this.#leafRows.size > maxCountedBranches) this.#leafRows.clear();
     return this.#leafRows.getOrInsertComputed(number, () => new Uint16Array(count));
@@ -71,7 +89,7 @@ export class PageView {
     if (length > this.#overflow.length) this.#overflow = Buffer.allocUnsafeSlow(length + (length >>> 2));
     const { descriptor, pageBytes } = this.file;
     const value = this.#overflow.subarray(0, length);
-    return readFully(descriptor, value, pages.first * pageBytes + pageHeaderBytes) ? value : undefined;
+    return readFully(descriptor, [value], pages.first * pageBytes + pageHeaderBytes) ? value : undefined;
   }
 
   /** Call when the read transaction ends, after which LMDB may reuse its pages. */
@@ -81,7 +99,7 @@ export class PageView {
     this.#file = undefined;
     this.#overflow = Buffer.alloc(0);
     this.#leafRows.clear();
-    for (const page of this.#cache) if (page !== undefined) page.number = -1;
+    for (const page of this.#cache) if (page !== undefined) page.number = page.unverifiedNumber = -1;
   }
 }
 
@@ -97,6 +115,8 @@ export class PageCursor extends BaseCursor {
   readonly #indexes: number[] = [];
   readonly #leafLevel: number;
   #isClosed: boolean;
+  /** The leaves that this cursor has loaded. It reads no more ahead than that, so a lookup reads only what it needs. */
+  #loadedLeaves = 0;
 
   constructor(view: PageView, table: TableName, from: ByteString, to: ByteString | undefined) {
     super();
@@ -260,15 +280,37 @@ export class PageCursor extends BaseCursor {
     }
     const isLeaf = level === this.#leafLevel;
     const first = isLeaf ? 0 : 1;
-    page.number = -1;
+    const number = this.#numbers[level] as number;
+    const isRead =
+      page.unverifiedNumber === number ||
+      this.#view.readPages(number, isLeaf && level > 0 ? this.#adjacentLeaves() : 1);
+    if (isLeaf) this.#loadedLeaves++;
+    page.number = page.unverifiedNumber = -1;
     page.verifiedRows.fill(0);
     const isIntact =
-      page.read(this.#view.file.descriptor, this.#numbers[level] as number, isLeaf) &&
+      isRead &&
+      page.parse(number, isLeaf) &&
       page.isOrdered(first) &&
       (low === undefined || page.count === first || page.compare(first, low) >= 0) &&
       (high === undefined || page.count === first || page.compare(page.count - 1, high) < 0) &&
       (this.#leafLevel > 0 || page.count === this.#tree.rows);
     if (!isIntact) throw this.#corrupt();
+  }
+
+  /** Returns how many leaves to read at once: the current one, and the next siblings that follow it in the file and are not cached. */
+  #adjacentLeaves(): number {
+    const parent = this.#pageAt(this.#leafLevel - 1);
+    const index = this.#indexes[this.#leafLevel - 1] as number;
+    const first = this.#numbers[this.#leafLevel] as number;
+    const maxCount = Math.min(this.#loadedLeaves, maxPagesPerRead, parent.count - index);
+    let count = 1;
+    while (
+      count < maxCount &&
+      parent.childOf(index + count) === first + count &&
+      this.#view.slotOf(first + count).number !== first + count
+    )
+      count++;
+    return count;
   }
 
   #corrupt(): CorruptRecordError {

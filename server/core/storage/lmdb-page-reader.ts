@@ -13,7 +13,7 @@
 //     tree        := unused 4, flags 2, depth 2, page counts 24, rows 8, root page 8
 //
 // Offsets count from the end of the page header. An overflow value follows the header of its first page.
-import { readSync } from "node:fs";
+import { readvSync } from "node:fs";
 import { endianness } from "node:os";
 import { putRange } from "../../../lib/bytes/wire-put.ts";
 import { StorageError, UnreadablePageError } from "./backend.ts";
@@ -188,7 +188,7 @@ export class TableScan {
 
   #read(target: Buffer, at: number, length: number, offset: number): void {
     const { descriptor, sizeBytes } = this.#file;
-    if (offset >= sizeBytes || !readFully(descriptor, target.subarray(at, at + length), offset))
+    if (offset >= sizeBytes || !readFully(descriptor, [target.subarray(at, at + length)], offset))
       throw this.#corrupt("a page is outside the file");
   }
 
@@ -198,13 +198,14 @@ export class TableScan {
 }
 
 /**
- * Fills `target` from a file. Returns false if the file ends before that.
+ * Fills `targets` from consecutive bytes of a file. Returns false if the file ends before that.
  * @throws UnreadablePageError
  */
-export function readFully(descriptor: number, target: Uint8Array, position: number): boolean {
-  if (!Number.isSafeInteger(position + target.length)) return false;
+export function readFully(descriptor: number, targets: readonly Uint8Array[], position: number): boolean {
+  const bytes = targets.reduce((sum, { length }) => sum + length, 0);
+  if (!Number.isSafeInteger(position + bytes)) return false;
   try {
-    return readSync(descriptor, target, 0, target.length, position) === target.length;
+    return readvSync(descriptor, targets, position) === bytes;
   } catch (error) {
     if ((error as NodeJS.ErrnoException).code === "EIO") throw new UnreadablePageError();
     throw error;

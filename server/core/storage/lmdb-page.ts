@@ -45,13 +45,17 @@ export class Page {
     this.#words = new Uint16Array(this.bytes.buffer);
   }
 
+  /** Reads a page, and returns whether its structure is intact. */
+  read(descriptor: number, number: number, isLeaf: boolean): boolean {
+    return readFully(descriptor, [this.bytes], number * this.bytes.length) && this.parse(number, isLeaf);
+  }
+
   /**
-   * Reads a page, and returns whether its structure is intact. LMDB leaves no gaps between nodes, so they must cover the
+   * Returns whether `bytes` hold an intact page with this number. LMDB leaves no gaps between nodes, so they must cover the
    * end of the page exactly. That exposes a wrong count, offset or size.
    */
-  read(descriptor: number, number: number, isLeaf: boolean): boolean {
+  parse(number: number, isLeaf: boolean): boolean {
     const { length } = this.bytes;
-    if (!readFully(descriptor, this.bytes, number * length)) return false;
     const offsetsBytes = this.#uint16At(20);
     const nodesAt = pageHeaderBytes + this.#uint16At(22);
     const isHeaderValid =

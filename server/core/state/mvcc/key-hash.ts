@@ -16,7 +16,7 @@ import type { RowCursor, RowSpan } from "../../storage/backend.ts";
 import { CorruptRecordError } from "../errors.ts";
 import type { Steps, WorkBudget } from "../work-budget.ts";
 import type { MvccStore } from "./mvcc-store.ts";
-import { isPutEventRow, keyOfKeyValue, locateKeyValue } from "./record.ts";
+import { isPutEventRow, keyOfKeyValue, locateKeyValueAt } from "./record.ts";
 import { eventKeyOf, type Revision, revisionOfEventKey } from "./revision.ts";
 
 /** The revisions that a hash covers. */
@@ -51,7 +51,7 @@ export function* hashKeys(store: MvccStore, point: HashPoint, budget: WorkBudget
     while (rows.next()) {
       const position = revisionOfEventKey(rows.key);
       const { main, sub } = position;
-      const keyValue = locateKeyValue(rows.key, rows);
+      const keyValue = locateKeyValueAt(rows);
       const isPut = isPutEventRow(rows);
       if (main > compactRevision) {
         checkNext(last, main);

@@ -10,7 +10,7 @@ import { asBuffer, type ByteString, byteStringFrom, uint48ToByteString } from ".
 import { crc32, crc32OfByteString, crc32Residue } from "../../../../lib/bytes/crc32.ts";
 import { readUint32, readUint48 } from "../../../../lib/bytes/wire-get.ts";
 import { putUint32, putUint48 } from "../../../../lib/bytes/wire-put.ts";
-import type { RowSpace, RowSpan } from "../../storage/backend.ts";
+import type { RowCursor, RowSpace, RowSpan } from "../../storage/backend.ts";
 import { CorruptRecordError } from "../errors.ts";
 import { type KeyValue, keyValueLength, putKeyValue } from "./key-value.ts";
 import type { Revision } from "./revision.ts";
@@ -154,8 +154,17 @@ export function keyValueInEventRow(eventKey: ByteString, row: Uint8Array): Uint8
 }
 
 /** Like {@link keyValueInEventRow}, for a row inside a larger buffer. */
-export function locateKeyValue(eventKey: ByteString, { bytes, at, length }: RowSpan): RowSpan {
-  checkEventRow(eventKey, bytes, at, at + length);
+export function locateKeyValue(eventKey: ByteString, row: RowSpan): RowSpan {
+  checkEventRow(eventKey, row.bytes, row.at, row.at + row.length);
+  return keyValueSpanOf(row);
+}
+
+/** Like {@link locateKeyValue}, for the row of a cursor, which the store may have verified already. */
+export function locateKeyValueAt(row: RowCursor): RowSpan {
+  return row.isVerified === true ? keyValueSpanOf(row) : locateKeyValue(row.key, row);
+}
+
+function keyValueSpanOf({ bytes, at, length }: RowSpan): RowSpan {
   return { bytes, at: at + eventHeaderBytes, length: length - eventHeaderBytes - eventCrcBytes };
 }
 
