@@ -149,7 +149,9 @@ export class Memtable implements RowSpan {
     const chunk = this.#chunks[this.#foundChunk];
     if (chunk === undefined) return false;
     let at = this.#foundAt;
-    if (at < chunk.length && this.isBelow(chunk[at] as number, key)) at++;
+    const atOrder = at < chunk.length ? this.#compare(chunk[at] as number, key) : 1;
+    if (atOrder === 0) return true;
+    if (atOrder < 0) at++;
     else if (at === 0 || at > chunk.length || !this.isBelow(chunk[at - 1] as number, key)) return false;
     const isChunkEnd = at === chunk.length;
     const next = isChunkEnd ? this.#chunks[this.#foundChunk + 1]?.[0] : chunk[at];
