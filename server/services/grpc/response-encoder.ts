@@ -37,7 +37,7 @@ function sizeHintOf(keyValues: KeyValueList): number {
 
 /** A shorter KeyValue is cheaper to copy than to send as a chunk of its own. */
 const minOwnChunkBytes = 512;
-/** A response that waits for its client must not retain a larger buffer, such as a block of the write buffer. */
+/** A response that waits for its client must not retain more than this beside its KeyValue, as in a block of the write buffer. */
 const maxRetainedBytes = 8192;
 /** The end of a RangeResponse whose `count` is 1. */
 const countOfOne = Buffer.from([0x20, 1]);
@@ -53,7 +53,7 @@ function toSingleKeyResponse(header: Header, revision: number, keyValue: Uint8Ar
 export function toRangeResponse(header: Header, result: RangeResult): EncodedMessage {
   const { keyValues, count, hasMore } = result;
   const only = count === 1 && !hasMore && !(keyValues instanceof KeyValueBlocks) ? keyValues[0] : undefined;
-  if (only !== undefined && only.length >= minOwnChunkBytes && only.buffer.byteLength <= maxRetainedBytes)
+  if (only !== undefined && only.length >= minOwnChunkBytes && only.buffer.byteLength - only.length <= maxRetainedBytes)
     return toSingleKeyResponse(header, result.revision, only);
   const writer = new WireWriter(sizeHintOf(result.keyValues));
   writeRangeFields(writer, result);
