@@ -159,7 +159,8 @@ export class SelfPreservation {
   }
 
   #exceedsThreshold(missing: number, countListed: () => number): boolean {
-    return missing > this.#rules.share * (missing + countListed());
+    // Every change of the registry is evaluated, and a count visits all of its services.
+    return missing > 0 && missing > this.#rules.share * (missing + countListed());
   }
 }
 

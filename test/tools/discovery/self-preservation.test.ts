@@ -148,3 +148,8 @@ test("self-preservation can be disabled", () => {
   assert.equal(guard.evaluate(() => 0, 0).size, 0);
   assert.deepEqual(guard.preservedOf("web"), []);
 });
+
+test("a change without losses does not count the instances of all services", () => {
+  const { guard } = new World({});
+  assert.equal(guard.evaluate(() => assert.fail("the registry was counted"), 0).size, 0);
+});
