@@ -177,10 +177,12 @@ export class DiscoveryHttp {
     if (result === undefined) return void request.socket.destroy();
     await this.#pipelining.beforeResponse(request.socket);
     if (signal.aborted) return;
-    const { status, type, headers, body } = result;
+    const { status, type, headers } = result;
+    // A string would be measured and then encoded, and Node.js would first join it to the headers.
+    const body = typeof result.body === "string" ? Buffer.from(result.body) : result.body;
     // A load balancer can move a client to a current server only when the client opens a new connection.
     const ending = this.#isClosing || this.#view.isStale || !this.#view.isReady ? { Connection: "close" } : {};
-    const common = { "Content-Length": Buffer.byteLength(body), "X-Content-Type-Options": "nosniff" };
+    const common = { "Content-Length": body.length, "X-Content-Type-Options": "nosniff" };
     response.writeHead(status, { "Content-Type": type, ...common, ...headers, ...ending }).end(body);
   }
 

@@ -10,7 +10,7 @@ import type { HttpRequest } from "./request.ts";
 import type { HttpResponse } from "./response.ts";
 import type { ResponseCache } from "./response-cache.ts";
 import type { Route } from "./route.ts";
-import { hasTags } from "./selection.ts";
+import { withTags } from "./selection.ts";
 
 interface TargetGroup {
   readonly targets: readonly string[];
@@ -26,7 +26,7 @@ export function prometheusRoutes(view: RegistryView, recent: ResponseCache): rea
   const respond = (path: string, name: string, { query }: HttpRequest): HttpResponse => {
     const list = (): string => {
       const instances = (name === "" ? view.names : [name]).flatMap((service) => view.instances(service));
-      const groups = instances.filter((one) => hasTags(one, query)).map(textOf);
+      const groups = withTags(instances, query).map(textOf);
       return `[${groups.filter((text) => text !== "").join(",")}]\n`;
     };
     recent.assertReady();

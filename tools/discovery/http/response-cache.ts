@@ -1,11 +1,14 @@
 // Caches response bodies until the next registry change. Many clients send the same request, either when a change ends
 // their blocking queries or by polling.
+import { asBuffer } from "../../../lib/bytes/byte-string.ts";
 import type { RegistryView } from "../registry-view.ts";
 import { unavailable } from "./response.ts";
 
 const maxBytes = 64 * 1024 * 1024;
 /** Estimated memory of a map entry, a string and a Buffer. It far exceeds the size of an empty response. */
 const entryOverheadBytes = 768;
+
+const encoder = new TextEncoder();
 
 export class ResponseCache {
   readonly #view: RegistryView;
@@ -29,9 +32,8 @@ export class ResponseCache {
     if (this.#index !== this.#view.index) this.#forget();
     const known = this.#bodies.get(request);
     if (known !== undefined) return known;
-    const text = make();
     // `Buffer.from` would retain a whole slab of Node's pool for a short response.
-    const body = Buffer.alloc(Buffer.byteLength(text), text);
+    const body = asBuffer(encoder.encode(make()));
     this.#bytes += body.length + 2 * request.length + entryOverheadBytes;
     if (this.#bytes > maxBytes) this.#forget();
     else this.#bodies.set(request, body);

@@ -1,8 +1,11 @@
 // Filters instances by query parameters.
 import type { Instance } from "../instance.ts";
 
-/** Whether an instance has every `tag` of the query, compared case-insensitively. */
-export function hasTags({ tags }: Instance, query: URLSearchParams): boolean {
-  const wanted = query.getAll("tag").filter((tag) => tag !== "");
-  return wanted.every((one) => tags.some((tag) => tag.toLowerCase() === one.toLowerCase()));
+/** Returns the instances that have every `tag` of the query, compared case-insensitively. */
+export function withTags(instances: readonly Instance[], query: URLSearchParams): readonly Instance[] {
+  return query
+    .getAll("tag")
+    .filter((wanted) => wanted !== "")
+    .map((wanted) => wanted.toLowerCase())
+    .reduce((rest, wanted) => rest.filter(({ tags }) => tags.some((tag) => tag.toLowerCase() === wanted)), instances);
 }

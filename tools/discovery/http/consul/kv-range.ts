@@ -5,11 +5,13 @@
 //   1 to 31  The revision of the newest key of a prefix, with a checksum of the number of keys.
 //   32 to 63 The store's revision, as after a delete, with a checksum of the number of keys and their newest revision.
 
+import { asBuffer } from "../../../../lib/bytes/byte-string.ts";
 import type { Clock } from "../../../../lib/time/clock.ts";
 import { waitAtMost } from "../../../../lib/time/time-limit.ts";
 import {
   bytesCodec,
   type Client,
+  type Codec,
   CompactedError,
   type KeyInfo,
   type KeyOrRange,
@@ -24,8 +26,10 @@ export type Ranges = readonly KeyOrRange[];
 
 export interface Snapshot {
   readonly revision: bigint;
-  /** At most {@link maxKeys} keys. A keys-only read has no values. */
-  readonly items: readonly (KeyInfo & { readonly value?: Uint8Array })[];
+  /** At most {@link maxKeys} keys, with their values in base64. A keys-only read has no values. */
+  readonly items: readonly (KeyInfo & { readonly value?: string })[];
+  /** The highest mod revision of `items`, or 0. */
+  readonly newestRevision: bigint;
   readonly count: number;
   /** Whether a member served the read without a quorum. */
   readonly isStale: boolean;
@@ -36,21 +40,25 @@ export const maxKeys = 10_000;
 const readTimeoutMs = 3_000;
 const firstStoreStep = Number(indexFactor) / 2;
 
-export const newestRevision = ({ items }: Snapshot): bigint =>
-  items.reduce((max, { modRevision }) => (modRevision > max ? modRevision : max), 0n);
+/** Responses have values in base64, and `bytesCodec` would first copy each. */
+const base64Codec: Codec<string> = {
+  name: "base64",
+  encode: (text) => Buffer.from(text, "base64"),
+  decode: (bytes) => asBuffer(bytes).toString("base64"),
+};
 
 /** Returns the last revision up to the snapshot's that can have this index, or a later one if there is none. */
 export const revisionOf = (index: bigint, { revision }: Snapshot): bigint =>
   unwrap(index, (revision + 1n) * indexFactor - 1n) / indexFactor;
 
 const storeStepOf = (snapshot: Snapshot): number =>
-  firstStoreStep + Number((newestRevision(snapshot) + BigInt(snapshot.count)) % BigInt(firstStoreStep));
+  firstStoreStep + Number((snapshot.newestRevision + BigInt(snapshot.count)) % BigInt(firstStoreStep));
 
 export const storeIndexOf = (snapshot: Snapshot): bigint => indexOfRevision(snapshot.revision, storeStepOf(snapshot));
 
 /** Whether `index` is the ModifyIndex of the newest key, wrapped or not. */
 export function isNewestModifyIndex(snapshot: Snapshot, index: bigint): boolean {
-  const newest = indexOfRevision(newestRevision(snapshot));
+  const newest = indexOfRevision(snapshot.newestRevision);
   return snapshot.count > 0 && (index === newest || index === wrap(newest));
 }
 
@@ -84,7 +92,7 @@ export class KvRange {
   /** The index of a range whose last change was a put. */
   newestIndexOf(snapshot: Snapshot): bigint {
     const step = this.#isOneKey ? 0 : 1 + (snapshot.count % (firstStoreStep - 1));
-    return indexOfRevision(newestRevision(snapshot), step);
+    return indexOfRevision(snapshot.newestRevision, step);
   }
 
   /**
@@ -92,7 +100,7 @@ export class KvRange {
    * deleted, which changes their number. The revision of a key must match exactly, because a restore can roll it back.
    */
   async isUnchanged(snapshot: Snapshot, index: bigint): Promise<boolean> {
-    const newest = newestRevision(snapshot);
+    const newest = snapshot.newestRevision;
     if (snapshot.count > 0 && index === this.newestIndexOf(snapshot)) return this.#hasSameCount(snapshot, newest);
     if (isNewestModifyIndex(snapshot, index))
       return this.#isOneKey || this.#hasSameCountWithoutChecksum(snapshot, newest);
@@ -151,12 +159,22 @@ export class KvRange {
     let snapshot: Snapshot | undefined;
     for (const range of this.ranges) {
       const at = snapshot === undefined ? {} : { revision: snapshot.revision };
-      const page = await kv.list(range, { ...options, ...at, codec: bytesCodec, limit: keysOnly ? 1 : maxKeys });
+      const page = await kv.list(range, { ...options, ...at, codec: base64Codec, limit: keysOnly ? 1 : maxKeys });
       const { revision } = snapshot ?? page;
       const count = (snapshot?.count ?? 0) + page.count;
       const isComplete = !keysOnly || page.count <= 1 || count > maxKeys;
       const items = isComplete ? page.items : await kv.keys(range, { ...options, revision, serializable: true });
-      snapshot = { revision, count, items: [...(snapshot?.items ?? []), ...items], isStale: serializable };
+      const newestRevision = items.reduce(
+        (max, { modRevision }) => (modRevision > max ? modRevision : max),
+        snapshot?.newestRevision ?? 0n,
+      );
+      snapshot = {
+        revision,
+        count,
+        items: snapshot?.items.concat(items) ?? items,
+        newestRevision,
+        isStale: serializable,
+      };
       if (count > maxKeys) break;
     }
     return snapshot!;

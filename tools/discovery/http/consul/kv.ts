@@ -15,7 +15,6 @@ import {
   isNewestModifyIndex,
   KvRange,
   maxKeys,
-  newestRevision,
   type Ranges,
   revisionOf,
   type Snapshot,
@@ -120,7 +119,7 @@ export class ConsulKv {
     if (snapshot.count > maxKeys) throw tooLarge(key);
     const isUnchanged = seen > 0n && (await range.isUnchanged(snapshot, seen));
     if (!isUnchanged && snapshot.isStale && isBehind(snapshot, seen)) throw new HttpError(503, "the member is behind");
-    const unwrapped = isNewestModifyIndex(snapshot, seen) ? indexOfRevision(newestRevision(snapshot)) : seen;
+    const unwrapped = isNewestModifyIndex(snapshot, seen) ? indexOfRevision(snapshot.newestRevision) : seen;
     const headers = {
       "X-Consul-Index": String(isUnchanged ? unwrapped : await this.#nextIndex(range, snapshot, seen)),
       "X-Consul-KnownLeader": String(!snapshot.isStale),
@@ -168,7 +167,7 @@ export class ConsulKv {
     const lastRevision = (last ?? 0n) / indexFactor;
     if (last !== undefined && lastRevision > seenRevision && (await range.isUnchanged(snapshot, last))) return last;
     const newest = range.newestIndexOf(snapshot);
-    const hasNewKey = newestRevision(snapshot) > (seen === 0n ? lastRevision : seenRevision);
+    const hasNewKey = snapshot.newestRevision > (seen === 0n ? lastRevision : seenRevision);
     const index = hasNewKey && (await range.isUnchanged(snapshot, newest)) ? newest : storeIndexOf(snapshot);
     if (this.#lastIndexes.size >= maxRememberedRanges) this.#lastIndexes.clear();
     this.#lastIndexes.set(name, index);
@@ -232,22 +231,19 @@ function responseOf(snapshot: Snapshot, key: string, query: URLSearchParams): Ht
     return json(formatJson([...new Set(names)], query));
   }
   if (query.has("raw") && !query.has("recurse")) {
-    return { status: 200, type: "text/plain", body: Buffer.from(items[0]!.value!) };
+    return { status: 200, type: "text/plain", body: Buffer.from(items[0]!.value!, "base64") };
   }
   // Clients block on the highest ModifyIndex, so a key from before the indexes wrapped around must not have it.
-  const highest = fieldOfRevision(newestRevision(snapshot));
+  const highest = fieldOfRevision(snapshot.newestRevision);
   const indexOf = (revision: bigint): number => {
     const index = fieldOfRevision(revision);
     return index > highest ? lowestIndex : index;
   };
-  const pairs = items.map(({ key, value = new Uint8Array(), createRevision, modRevision }) => ({
-    LockIndex: 0,
-    Key: key,
-    Flags: 0,
-    Value: value.length === 0 ? null : Buffer.from(value).toString("base64"),
-    CreateIndex: Math.min(indexOf(createRevision), indexOf(modRevision)),
-    ModifyIndex: indexOf(modRevision),
-  }));
+  const pairs = items.map(({ key, value, createRevision, modRevision }) => {
+    const ModifyIndex = indexOf(modRevision);
+    const CreateIndex = Math.min(indexOf(createRevision), ModifyIndex);
+    return { LockIndex: 0, Key: key, Flags: 0, Value: value || null, CreateIndex, ModifyIndex };
+  });
   return json(formatJson(pairs, query));
 }
 

@@ -4,7 +4,7 @@ import type { Instance } from "../../instance.ts";
 import type { RegistryView } from "../../registry-view.ts";
 import { isEnabled } from "../request.ts";
 import { formatJson, HttpError } from "../response.ts";
-import { hasTags } from "../selection.ts";
+import { withTags } from "../selection.ts";
 import { type ConsulCatalog, nodeSubject, type Subject, serviceSubject } from "./catalog.ts";
 import { type Filter, parseFilter } from "./filter.ts";
 import { type Listed, RecordCache } from "./record-cache.ts";
@@ -117,8 +117,7 @@ export class Readings {
   nodes(_: string, query: URLSearchParams): Reading {
     const passes = filterOf(query, nodeRecord({ name: "", zone: undefined }, this.#datacenter));
     const read = (): object =>
-      nearestFirst(this.#catalog.nodes, ({ name }) => name, query)
-        .filter(({ zone }) => hasNodeMeta(zone, query))
+      nearestFirst(withNodeMeta(this.#catalog.nodes, query), ({ name }) => name, query)
         .map((node) => nodeRecord(node, this.#datacenter))
         .filter(passes);
     return { subject: "nodes", read: () => formatJson(read(), query) };
@@ -198,9 +197,10 @@ export class Readings {
   #instances(name: string, query: URLSearchParams): readonly Listed[] {
     const { all, preserved, preservedForMs = 0 } = this.#view.service(name);
     const since = new Date(this.#clock.wallMs() - preservedForMs);
-    return nearestFirst(all, ({ host }) => host, query)
-      .filter((instance) => hasTags(instance, query) && hasNodeMeta(instance.zone, query))
-      .map((instance) => ({ instance, preservedSince: preserved.has(instance) ? since : undefined }));
+    return nearestFirst(withNodeMeta(withTags(all, query), query), ({ host }) => host, query).map((instance) => ({
+      instance,
+      preservedSince: preserved.has(instance) ? since : undefined,
+    }));
   }
 }
 
@@ -218,5 +218,7 @@ function nearestFirst<T>(items: readonly T[], nodeOf: (item: T) => string, query
 }
 
 /** Applies `node-meta=zone:eu-1`. The zone is the only node metadata. */
-const hasNodeMeta = (zone: string | undefined, query: URLSearchParams): boolean =>
-  query.getAll("node-meta").every((wanted) => zone !== undefined && wanted === `zone:${zone}`);
+const withNodeMeta = <T extends Pick<Instance, "zone">>(items: readonly T[], query: URLSearchParams): readonly T[] =>
+  query
+    .getAll("node-meta")
+    .reduce((rest, wanted) => rest.filter(({ zone }) => zone !== undefined && wanted === `zone:${zone}`), items);
