@@ -7,7 +7,7 @@ import type { Client, RolePermission } from "../../../sdk/index.ts";
 import { parseServicePrefix } from "../../../sdk/internal/service-prefix.ts";
 import { keyText, toWireRange } from "../../../sdk/keys/keys.ts";
 import { GrantedRanges } from "../../../server/core/state/auth/granted-ranges.ts";
-import { type KeyRange, keyRangeOf, startOf } from "../../../server/core/state/key-range.ts";
+import { type KeyRange, keyRangeOf, rangeIncludes, startOf } from "../../../server/core/state/key-range.ts";
 import { ignoreCodes } from "../../diagnostics/client-errors.ts";
 import { badArguments, CommandError } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";
@@ -117,22 +117,26 @@ export async function listApplications({ auth: { roles } }: Client): Promise<App
   return applications;
 }
 
-const rangeOf = ({ keyBytes, rangeEndBytes }: RolePermission): KeyRange =>
+/** A plan compares each new permission with those of all other applications, so it converts each only once. */
+const ranges = new WeakMap<RolePermission, KeyRange>();
+
+const toRange = ({ keyBytes, rangeEndBytes }: RolePermission): KeyRange =>
   keyRangeOf(byteStringFrom(keyBytes), byteStringFrom(rangeEndBytes));
+
+const rangeOf = (permission: RolePermission): KeyRange => ranges.getOrInsertComputed(permission, toRange);
 
 /** Whether `held` allows everything that `wanted` does. */
 function allows(held: readonly RolePermission[], wanted: RolePermission): boolean {
   const accesses = wanted.type === "readwrite" ? ["read", "write"] : [wanted.type];
   return accesses.every((access) => {
-    const ranges = held.filter(({ type }) => type === access || type === "readwrite").map(rangeOf);
-    return new GrantedRanges(ranges).cover(rangeOf(wanted));
+    const granted = held.filter(({ type }) => type === access || type === "readwrite").map(rangeOf);
+    return new GrantedRanges(granted).cover(rangeOf(wanted));
   });
 }
 
 function overlap(a: RolePermission, b: RolePermission): boolean {
-  const containsStart = (outer: RolePermission, inner: RolePermission): boolean =>
-    new GrantedRanges([rangeOf(outer)]).include(startOf(rangeOf(inner)));
-  return containsStart(a, b) || containsStart(b, a);
+  const [first, second] = [rangeOf(a), rangeOf(b)];
+  return rangeIncludes(first, startOf(second)) || rangeIncludes(second, startOf(first));
 }
 
 /** Whether `reader` is the permission of a caller of shards, and `writer` is that of their members. */
