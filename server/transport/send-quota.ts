@@ -247,8 +247,11 @@ export class SendQuota implements ClientSendQuota {
     if (bytes <= maxSmallMessageBytes) return false;
     const own = this.budgetFor(bytes);
     const pool = this.#poolOf(own);
-    // Streams use only half of the small pool. The rest is for reads, which cannot wait once their response is built.
-    const isPoolShort = this.isLarge(own) ? pool.usedBytes > 0 && pool.spareBytes < bytes : pool.isUnderPressure;
+    // Streams use only half of a pool. The rest is for reads, which cannot wait once their response is built. For the large
+    // pool that is half of what it can reach, because it could take the memory that the streams' queued events need.
+    const isPoolShort = this.isLarge(own)
+      ? pool.usedBytes > 0 && pool.spareBytes < Math.max(bytes, pool.usedBytes)
+      : pool.isUnderPressure;
     const share = this.#shareOf(own);
     const isShareShort = this.isLarge(own) ? share?.isFull : share?.isUnderPressure;
     let congested: MemoryBudget | WaitableShare | undefined;

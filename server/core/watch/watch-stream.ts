@@ -377,7 +377,8 @@ export class WatchStream {
       // The events are already in this queue, so they need no extra memory unless they are copied into a coalesced
       // response.
       watcher.open = undefined;
-    } else if (!this.requestSpace() || !this.#requestShare(encoded) || !this.#requestMemory(encoded)) return "full";
+    } else if (!this.requestSpace() || !this.#requestShare(encoded) || !this.#requestMemory(watcher, encoded))
+      return "full";
     this.#join(watcher, encoded, headerRevision);
     this.#lastQueued = encoded;
     watcher.hasSentEvents = true;
@@ -398,10 +399,14 @@ export class WatchStream {
     return false;
   }
 
-  /** An empty queue accepts a revision of any size, so large ones must also wait while the shared pool is full. */
-  #requestMemory({ bytes, holders }: EncodedEvents): boolean {
+  /**
+   * An empty queue accepts a revision of any size, so large ones must also wait for the shared pool. Replays get only half of
+   * it: each step reads and encodes its own copy, so stalled ones would otherwise leave nothing for new revisions.
+   */
+  #requestMemory({ state }: Watcher, { bytes, holders }: EncodedEvents): boolean {
     const { pool } = this.#memory;
-    if (holders > 0 || bytes <= this.#limits.maxReducedQueueBytes || !pool.isFull) return true;
+    if (holders > 0 || bytes <= this.#limits.maxReducedQueueBytes) return true;
+    if (!(state === "synced" ? pool.isFull : pool.isUnderPressure)) return true;
     if (this.#isPoolAwaited) return false;
     this.#isPoolAwaited = true;
     pool.isAwaited = true;

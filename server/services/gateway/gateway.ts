@@ -11,7 +11,7 @@ import type { GrpcStatus } from "../../transport/grpc/grpc-status.ts";
 import type { HttpRequest } from "../../transport/http/http-handler.ts";
 import { ChunkStart, discardBody, type HttpHandler, type HttpResponse } from "../../transport/http/http-handler.ts";
 import { guaranteedConnectionBytes } from "../../transport/limits.ts";
-import { HeldResponse, type HeldResponseOptions } from "../held-response.ts";
+import { chargeText, HeldResponse, type HeldResponseOptions } from "../held-response.ts";
 import type { HttpCallers } from "../http-callers.ts";
 import { filler, type LocalCaller, type LocalCalls } from "../local-calls.ts";
 import { methodAt } from "./gateway-paths.ts";
@@ -180,7 +180,7 @@ function toBody(message: Uint8Array, options: JsonResponseOptions): string | Asy
 async function toLine(message: Uint8Array, options: JsonResponseOptions) {
   const writer = new JsonWriter(options.type, message);
   const json = writer.next();
-  if (writer.isDone) return [head + json + tail];
+  if (writer.isDone) return chargeText(head + json + tail, options.sendQuota);
   // Measuring does not wait for the client, so it must not count as a slow read of a held response.
   const charge = options.sendQuota?.charge(message.length);
   let sizeBytes = Buffer.byteLength(head + json + tail);

@@ -252,11 +252,15 @@ function createBodyWriter(response: ServerResponse): (part: string | Uint8Array 
       missingBytes = part.chunkBytes;
       return response.write(`${missingBytes.toString(16)}\r\n`);
     }
-    if (missingBytes === 0) return response.write(part);
-    missingBytes -= Buffer.byteLength(part);
+    const sizeBytes = Buffer.byteLength(part);
+    // For UTF-8, Node.js reserves three bytes per character until the client has read them. ASCII is the same in Latin-1.
+    // Converting to a Buffer instead would leave garbage that fragments the memory of the C library.
+    const encoding = sizeBytes === part.length ? "latin1" : "utf8";
+    if (missingBytes === 0) return response.write(part, encoding);
+    missingBytes -= sizeBytes;
     assert(missingBytes >= 0, "a chunk is longer than announced");
-    if (missingBytes > 0) return response.write(part);
-    response.write(part);
+    if (missingBytes > 0) return response.write(part, encoding);
+    response.write(part, encoding);
     const hasSpace = response.write("\r\n");
     response.chunkedEncoding = true;
     return hasSpace;

@@ -1,12 +1,13 @@
 // Fan-out takes turns, so that it does not delay other work.
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { MemoryBudget } from "../../../lib/memory-budget.ts";
 import { UsageShare } from "../../../server/services/quota/user-usage.ts";
 import type { ConnectionAccount } from "../../../server/transport/connection-account.ts";
 import { completeLimits } from "../../../server/transport/limits.ts";
 import { fanOutAllowance, Pacer } from "../../../server/transport/pacer.ts";
 import { createPools } from "../../../server/transport/pools.ts";
-import { PacedStream, type SendCharge, SendQuota } from "../../../server/transport/send-quota.ts";
+import { PacedStream, type SendCharge, SendQuota, ServerSendQuota } from "../../../server/transport/send-quota.ts";
 
 const event = (bytes: number, isFanOut: boolean) => ({ bytes, isCopied: false, isFanOut });
 
@@ -152,4 +153,22 @@ test("a user whose share stays congested does not starve the stream of another u
   occupyPacer();
   second!.reads.release();
   assert(second!.state.isSent, "the stream lost its turn");
+});
+
+test("large messages of streams take half of the memory that their pool can reach", () => {
+  const bytes = 2_000_000;
+  const limits = completeLimits({});
+  const total = new MemoryBudget(20 * bytes);
+  const pools = new ServerSendQuota(new MemoryBudget(bytes, total), new MemoryBudget(30 * bytes, total));
+  let isWoken = false;
+  const waiting = new PacedStream(() => (isWoken = true));
+  const charges: SendCharge[] = [];
+  for (;;) {
+    const quota = new SendQuota(limits, pools);
+    if (quota.mustWait(waiting, { bytes, isCopied: true, isFanOut: true })) break;
+    charges.push(quota.charge(bytes));
+  }
+  assert.equal(charges.length, 10);
+  charges[0]!.release();
+  assert(isWoken);
 });

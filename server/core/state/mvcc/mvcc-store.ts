@@ -416,22 +416,28 @@ export class MvccStore implements ScanSource {
     let bytes = 0;
     const complete = this.completeRevision;
     if (fromRevision > complete) return [];
-    for (const row of this.backend.scan("events", eventKeyOf(fromRevision, 0), eventKeyOf(complete + 1, 0))) {
-      const revision = revisionOfEventKey(row.key);
-      if (revision.main !== main) {
-        this.#checkNextRevision(main, revision.main);
-        if (batches.length >= maxRevisions || bytes >= maxBytes) return batches;
-        main = revision.main;
-        events = [];
-        batches.push({ revision: main, events });
+    // A scan would also copy the row that ends the read, which may be as large as all the others.
+    const row = this.backend.cursor("events", eventKeyOf(fromRevision, 0), eventKeyOf(complete + 1, 0));
+    try {
+      while (row.next()) {
+        const revision = revisionOfEventKey(row.key);
+        if (revision.main !== main) {
+          this.#checkNextRevision(main, revision.main);
+          if (batches.length >= maxRevisions || bytes >= maxBytes) return batches;
+          main = revision.main;
+          events = [];
+          batches.push({ revision: main, events });
+        }
+        this.#checkSub(revision, events.length);
+        if (events.length === this.#maxEventsKept) {
+          batches.pop();
+          return batches.length > 0 ? batches : [{ revision: main, events: undefined }];
+        }
+        events.push(eventOf({ key: row.key, value: row.value() }));
+        bytes += row.length;
       }
-      this.#checkSub(revision, events.length);
-      if (events.length === this.#maxEventsKept) {
-        batches.pop();
-        return batches.length > 0 ? batches : [{ revision: main, events: undefined }];
-      }
-      events.push(eventOf(row));
-      bytes += row.value.length;
+    } finally {
+      row.close();
     }
     this.#checkNextRevision(main, complete + 1);
     return batches;

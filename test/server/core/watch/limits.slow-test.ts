@@ -217,3 +217,23 @@ test("a watcher of one key skips the replay only if it has missed no change and 
     }
   }
 });
+
+test("stalled replays leave half of the pool to new revisions, and continue when it is free", () => {
+  const valueBytes = 100_000;
+  const pool = new MemoryBudget(20 * valueBytes);
+  const scene = new Scene({}, pool);
+  const keys = Array.from({ length: 30 }, (_, index) => `old ${index}`);
+  for (const key of keys) scene.put(key, "v".repeat(valueBytes));
+  const replays = keys.map((key) => scene.watch(key, undefined, 1));
+  while (scene.hub.catchUp());
+  assert(pool.usedBytes < 11 * valueBytes, `the replays hold ${pool.usedBytes} bytes`);
+  const synced = scene.watch("new");
+  scene.put("new", "v".repeat(valueBytes));
+  assert.deepEqual([synced.take()?.kind, synced.take()?.kind], ["created", "events"]);
+  const served = new Set<WatchStream>();
+  for (const _ of keys) {
+    for (const stream of replays) if (stream.take()?.kind === "events") served.add(stream);
+    while (scene.hub.catchUp());
+  }
+  assert.equal(served.size, keys.length);
+});
