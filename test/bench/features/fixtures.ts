@@ -123,13 +123,16 @@ async function startSidecar(bench: Bench, args: readonly string[], readyText: st
   await child.waitForOutput(readyText);
 }
 
-/** Returns where Consul, or a registry server of Quorate, serves Consul's API and DNS. */
-export const registryOf = (bench: Bench): Promise<{ url: string; dnsPort: number }> =>
-  bench.fixture("registry", async () => {
+/** Returns where Consul, or a registry server of Quorate with these flags, serves Consul's API and DNS. */
+export const registryOf = (
+  bench: Bench,
+  flags: readonly string[] = ["--check-allow=none"],
+): Promise<{ url: string; dnsPort: number }> =>
+  bench.fixture(`registry ${flags}`, async () => {
     if (bench.access.kind === "consul") return { url: bench.access.endpoint, dnsPort: bench.access.dnsPort! };
     const [httpPort, dnsPort] = await freePorts(2);
     const addresses = [`--http-addr=127.0.0.1:${httpPort}`, `--dns-addr=127.0.0.1:${dnsPort}`];
-    const features = ["--domain=consul", "--consul-kv-prefix=*", "--consul-register", "--check-allow=none"];
+    const features = ["--domain=consul", "--consul-kv-prefix=*", "--consul-register", ...flags];
     await startSidecar(bench, ["registry", "serve", ...addresses, ...features], "HTTP API listening");
     const url = `http://127.0.0.1:${httpPort}`;
     await waitFor("the registry server has loaded its list", async () => (await fetch(`${url}/ready`)).ok);

@@ -19,7 +19,7 @@ import {
 } from "../fixtures.ts";
 
 /** Runs the system's own program with the words of `line`, and returns its output. */
-async function cli(bench: Bench, line: string): Promise<string> {
+export async function cli(bench: Bench, line: string): Promise<string> {
   const { kind, directory, endpoint } = bench.access;
   const env = { HOME: bench.workDir, ETCDCTL_ENDPOINTS: endpoint, CONSUL_HTTP_ADDR: endpoint, CHECKPOINT_DISABLE: "1" };
   const peer = join(directory!, kind === "etcd" ? "etcdctl" : "consul");

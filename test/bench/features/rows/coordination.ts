@@ -4,7 +4,6 @@ import { setImmediate as nextTurn } from "node:timers/promises";
 import type { Client } from "../../../../recipes/everything.ts";
 import { waitFor } from "../../../support/wait.ts";
 import { range, timeOnce, times } from "../../lib/repeat.ts";
-import { median } from "../../lib/statistics.ts";
 import { type Bench, type Measure, type Row, row, timeOf, uniqueName } from "../bench.ts";
 import { value } from "../fixtures.ts";
 
@@ -78,18 +77,6 @@ async function topic({ sdk, client }: Bench, messages: number, readers: number, 
   return ms;
 }
 
-async function scheduleDelay({ sdk, client }: Bench, size: number): Promise<number> {
-  const delaysMs = new Map<number, number>();
-  const schedules = range(size).map((index) =>
-    sdk.startSchedule(client, uniqueName("schedule"), "* * * * * *", ({ scheduledAt }) => {
-      delaysMs.set(index, Date.now() - scheduledAt.getTime());
-    }),
-  );
-  await waitFor("every schedule has run", () => delaysMs.size === size);
-  await Promise.all(schedules.map((schedule) => schedule.close()));
-  return median([...delaysMs.values()]);
-}
-
 async function shards({ sdk, client }: Bench, size: number): Promise<number> {
   // The default pace of 100 starts a second would be all that this measures.
   const options = { shards: size, startsPerSecond: 100 * size };
@@ -114,6 +101,5 @@ export const coordinationRows: readonly Row[] = [
   row("topic", "N messages reach a reader", 100, (bench, size) => topic(bench, size, 1)),
   row("topic-named", "N messages reach a named reader", 30, (bench, size) => topic(bench, size, 1, true)),
   row("topic-readers", "a message reaches N readers", 10, (bench, size) => topic(bench, 1, size)),
-  row("schedules", "delay of a run, with N schedules due at once", 10, scheduleDelay),
   row("shards", "start N shards on one member", 100, shards),
 ];

@@ -7,7 +7,7 @@ import { range, timeOnce, times } from "../../lib/repeat.ts";
 import { type Bench, type Row, row, timeOf, uniqueName } from "../bench.ts";
 import { newQueue, value } from "../fixtures.ts";
 
-async function newBullQueue(bench: Bench, count: number) {
+export async function newBullQueue(bench: Bench, count: number) {
   const connection = new Redis(bench.access.endpoint, { maxRetriesPerRequest: null });
   bench.defer(() => connection.quit());
   const queue = new BullQueue(uniqueName("queue"), { connection, defaultJobOptions: { removeOnComplete: true } });
