@@ -21,12 +21,23 @@ export function readIndexOf(raft: RaftState): number {
 export function dueOffer(raft: RaftState, progress: Progress): number | undefined {
   // The quorum is that of the applied configuration, so an offer ends before the next change.
   const index = Math.min(raft.log.durable, progress.next - 1, raft.log.lastBeforeConfChange);
-  if (index <= progress.commitSent || !wantsOffer(raft, progress) || !acknowledgesSoon(raft, progress))
-    return undefined;
-  const { id } = progress;
+  if (index <= progress.commitSent || !wantsOffer(raft, progress)) return undefined;
   // A follower commits only an entry of this term. An offer of less would merely keep the commit index from it.
-  if (index < (raft.leadership as Leadership).openedAt || !raft.options.acceptsOffers(id)) return undefined;
+  if (index < (raft.leadership as Leadership).openedAt || !canReadsWait(raft)) return undefined;
+  const { id } = progress;
   return raft.tracker.isVoter(id) && isQuorumWith(raft, id) ? index : undefined;
+}
+
+/**
+ * Every member's reads wait for the offered entries, so all must know of offers. And each follower must be able to
+ * commit those entries soon with the leader, so that the failure of the other stops no read.
+ */
+function canReadsWait(raft: RaftState): boolean {
+  return raft.tracker.members.every((progress) => {
+    const { id } = progress;
+    if (id === raft.id) return true;
+    return (!raft.tracker.isVoter(id) || acknowledgesSoon(raft, progress)) && raft.options.acceptsOffers(id);
+  });
 }
 
 /**

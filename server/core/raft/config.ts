@@ -21,7 +21,7 @@ export type RaftOptions = {
    * application calls `announceCommit`. Followers that wait for the index still get it immediately. Default: false.
    */
   readonly holdCommits: boolean;
-  /** Whether a member understands `commit-offer`, which lets it commit together with the leader. Default: none does. */
+  /** Whether a member understands `commit-offer`, with which followers commit together with the leader. Default: none does. */
   readonly acceptsOffers: (id: MemberId) => boolean;
   /** Maximum size of the entries in one message. A larger entry is sent on its own. Default: 1 MiB. */
   readonly maxAppendBytes: number;

@@ -457,8 +457,8 @@ export const raftMutants: readonly Mutant[] = [
     name: "raft/offer-to-older-build",
     description: "A leader offers entries to a member that ignores offers, and keeps the commit index from it.",
     file: "server/core/raft/commit-offers.ts",
-    line: " || !raft.options.acceptsOffers(id))",
-    broken: ")",
+    line: " && raft.options.acceptsOffers(id);",
+    broken: ";",
   },
   {
     name: "raft/offer-behind-bulk",

@@ -71,12 +71,13 @@ export const offerRules: readonly Rule[] = [
     assert.deepEqual(host.outgoing, []);
   }),
 
-  rule("a leader offers only to a voter with which it is a quorum, and which understands offers", () => {
+  rule("a leader offers only to a voter with which it is a quorum, and only if all members understand offers", () => {
     assert.deepEqual(write(leading({ voters: [1n, 2n] }).host), ["2: 3"]);
     assert.deepEqual(write(leading({ voters: [1n, 2n, 3n, 4n] }).host), []);
     assert.deepEqual(write(leading({ voters: [1n, 2n, 3n, 4n, 5n] }).host), []);
     assert.deepEqual(write(leading({ learners: [4n] }).host), ["2: 3", "3: 3"]);
-    assert.deepEqual(write(leading({ raft: { acceptsOffers: (member) => member === 3n } }).host), ["3: 3"]);
+    assert.deepEqual(write(leading({ raft: { acceptsOffers: (member) => member === 3n } }).host), []);
+    assert.deepEqual(write(leading({ learners: [4n], raft: { acceptsOffers: (member) => member !== 4n } }).host), []);
   }),
 
   rule("an offer ends before a configuration change until that is applied", () => {
@@ -142,8 +143,8 @@ export const offerRules: readonly Rule[] = [
   rule("the read index covers the entries that were offered before the term's first commit", () => {
     const host = alone({ log: entriesOf(2), raft });
     const term = lead(host);
-    host.node.step(accepted(2n, term, 2));
-    assert.deepEqual(write(host), ["2: 4"]);
+    for (const from of [2n, 3n]) host.node.step(accepted(from, term, 2));
+    assert.deepEqual(write(host), ["2: 4", "3: 4"]);
     host.node.readIndex();
     host.node.step(accepted(3n, term, 3));
     host.settle();
@@ -160,16 +161,25 @@ export const offerRules: readonly Rule[] = [
     assert.equal(take(host, "read-response")[0]?.index, 2);
   }),
 
-  rule("a follower that has lagged for a heartbeat interval gets no offers for an election timeout", () => {
+  rule("after a follower has lagged for a heartbeat interval, there are no offers for an election timeout", () => {
     const { host, term } = leading();
     write(host);
     host.node.step(accepted(2n, term, 3));
     tick(host, term, 6);
     host.node.step(accepted(3n, term, 3));
-    assert.deepEqual(write(host), ["2: 4"]);
+    assert.deepEqual(write(host), []);
     for (const from of [2n, 3n]) host.node.step(accepted(from, term, 4));
     tick(host, term, 10);
     assert.deepEqual(write(host), ["2: 5", "3: 5"]);
+  }),
+
+  rule("while one follower is unreachable or catches up, reads do not depend on the disk of the other", () => {
+    const { host, term } = leading();
+    host.node.reportUnreachable(3n);
+    assert.deepEqual(write(host), []);
+    host.node.step(message("read-request", 2n, term, { session: 7, id: 1 }));
+    host.settle();
+    assert.equal(take(host, "read-response")[0]?.index, 2);
   }),
 
   rule("within a tick, only a follower that waits for commits gets further offers", () => {

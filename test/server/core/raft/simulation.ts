@@ -466,7 +466,6 @@ function drawOptions(random: SeededRandom): Partial<RaftOptions> {
     maxApplyingBytes: one(random, [100, 1000, 1 << 26]),
     maxReads: one(random, [3, 10_000]),
     holdCommits: one(random, [true, false]),
-    // The last choice is a cluster in a rolling upgrade.
-    acceptsOffers: one(random, [() => true, () => true, () => false, (id: MemberId) => id % 2n === 0n]),
+    acceptsOffers: one(random, [() => true, () => true, () => true, () => false]),
   };
 }
