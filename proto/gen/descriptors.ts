@@ -968,6 +968,7 @@ export const methodShapes: { readonly [path: string]: MethodShape } = {
   "/quoratepb.JoinTokens/TokenList": {"request":"quoratepb.TokenListRequest","response":"quoratepb.TokenListResponse","requestStream":false,"responseStream":false},
   "/quoratepb.JoinTokens/TokenRevoke": {"request":"quoratepb.TokenRevokeRequest","response":"quoratepb.TokenRevokeResponse","requestStream":false,"responseStream":false},
   "/quoratepb.Wait/Txn": {"request":"etcdserverpb.TxnRequest","response":"etcdserverpb.TxnResponse","requestStream":false,"responseStream":false},
+  "/quoratepb.Wait/Turn": {"request":"etcdserverpb.TxnRequest","response":"etcdserverpb.TxnResponse","requestStream":false,"responseStream":false},
   "/v3electionpb.Election/Campaign": {"request":"v3electionpb.CampaignRequest","response":"v3electionpb.CampaignResponse","requestStream":false,"responseStream":false},
   "/v3electionpb.Election/Proclaim": {"request":"v3electionpb.ProclaimRequest","response":"v3electionpb.ProclaimResponse","requestStream":false,"responseStream":false},
   "/v3electionpb.Election/Leader": {"request":"v3electionpb.LeaderRequest","response":"v3electionpb.LeaderResponse","requestStream":false,"responseStream":false},

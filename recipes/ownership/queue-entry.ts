@@ -20,6 +20,7 @@ import {
   op,
   QuorateError,
   type Txn,
+  type TxnResult,
 } from "../../sdk/index.ts";
 import { type WarningSource, warn, warnFor } from "../../sdk/internal/warn.ts";
 import { isUnconfirmed, reasonOf, unconfirmedError } from "../errors.ts";
@@ -53,7 +54,13 @@ interface Joined {
   readonly revision: bigint;
   /** One for each queue that blocks the entry. Without any, it is the owner. */
   readonly blocked: readonly Blockers[];
+  /** Whether the join has read its whole queue, and found only a few keys, all of contenders. */
+  readonly isShort?: boolean;
+  /** The waiting read that was sent with the join. */
+  readonly turn?: Promise<PositionResult | undefined>;
 }
+
+type PositionResult = TxnResult<[Op<KeyValue<Uint8Array> | undefined>, Op<ListResult<Uint8Array>>], []>;
 
 /** What a release found: the key still existed, it was already gone, or the session was lost before a response. */
 export type KeyOutcome = "present" | "absent" | "session";
@@ -63,6 +70,10 @@ export type KeyOutcome = "present" | "absent" | "session";
  * costs a round trip, so this also limits the share of joins that pay for one.
  */
 export const minEmptyJoins = 32;
+/** In a longer queue, the join returns long before the predecessor releases, so a wait that starts earlier gains nothing. */
+const maxShortQueueKeys = 4;
+/** Two contenders often just miss each other. After this many empty queues, the session no longer expects to wait. */
+const maxMissedWaits = 4;
 
 export class QueueEntry {
   readonly session: Session;
@@ -126,8 +137,10 @@ export class QueueEntry {
     this.#value = value;
     this.#localLock = tryAcquireLocalLock(this.session, this.key);
     if (this.#localLock === undefined) throw this.#conflictError();
-    if (!isOnlyIfFree)
-      return this.session.emptyJoins >= minEmptyJoins ? this.#joinEmpty(deadline) : this.#join(deadline);
+    if (!isOnlyIfFree) {
+      if (this.session.emptyJoins >= minEmptyJoins) return this.#joinEmpty(deadline);
+      return this.#expectsShortWait ? this.#joinWaiting(deadline) : this.#join(deadline);
+    }
     // "Fewer than N holders" cannot be expressed as a compare, so a semaphore joins, checks, and leaves if it is full.
     const isShared = this.#place.queue.capacity > 1;
     if (isShared && (await this.#isFull(deadline))) return undefined;
@@ -138,6 +151,28 @@ export class QueueEntry {
   get #queues(): readonly WaitQueue[] {
     const { queue, otherKinds = [] } = this.#place;
     return [queue, ...otherKinds];
+  }
+
+  /** The member finds only one predecessor, in one queue. */
+  get #expectsShortWait(): boolean {
+    const { hadShortQueue, emptyJoins } = this.session;
+    const { queue, otherKinds } = this.#place;
+    return hadShortQueue && emptyJoins < maxMissedWaits && queue.capacity === 1 && otherKinds === undefined;
+  }
+
+  /**
+   * Sends a waiting read together with the join, so that the entry waits from the moment at which its key exists. The join
+   * has a response of its own, because a batch and a caller that gives up need the create revision before the wait ends.
+   */
+  async #joinWaiting(deadline: WaitDeadline): Promise<Joined | undefined> {
+    const joining = this.#join(deadline);
+    const read = this.#positionRead(this.#place.queue).if(compare(this.key).exists());
+    const turn = waitInMember(read, this.leaving, { isTurn: true });
+    // Nobody awaits the read if the entry is the owner at once, or leaves first.
+    turn.catch(() => undefined);
+    const joined = await joining;
+    // The member cannot tell contenders from other keys, whose deletion it would await in vain.
+    return joined?.isShort ? { revision: joined.revision, blocked: joined.blocked, turn } : joined;
   }
 
   /** Joins without reading the queue if it is empty, and as usual otherwise. */
@@ -184,13 +219,15 @@ export class QueueEntry {
       this.#checkOwnKey(keys);
       checkWaiters?.(pages.at(-1)!.items);
       this.session.emptyJoins = keys.every(({ key }) => key === this.key) ? this.session.emptyJoins + 1 : 0;
+      const isShort = keys.length <= maxShortQueueKeys && keys.every((info) => isWaiter(info));
+      if (this.session.emptyJoins === 0) this.session.hadShortQueue = isShort;
       const blocked: Blockers[] = [];
       for (const [at, queue] of queues.entries()) {
         if (pages[at]!.items.length === 0) continue;
         const blockers = await this.#findBlockers(queue, pages[at]!, minLookBack, deadline);
         if (blockers !== undefined) blocked.push(blockers);
       }
-      return { revision: result.revision, blocked };
+      return { revision: result.revision, blocked, isShort };
     }
     const [own, { items: keys }] = result.responses;
     // Without the own key, `isOnlyIfEmpty` has failed. If the range holds only unrelated keys, join normally.
@@ -229,23 +266,29 @@ export class QueueEntry {
 
   /** Waits until nothing blocks the entry, and returns the revision at which that was observed. */
   async waitForTurn(joined: Joined, deadline: WaitDeadline): Promise<bigint> {
-    let { revision } = joined;
+    let { revision, turn } = joined;
     for (const first of joined.blocked) {
       let blockers: Blockers | undefined = first;
-      while (blockers !== undefined) ({ revision, blockers } = await this.#advance(blockers, deadline));
+      for (; blockers !== undefined; turn = undefined)
+        ({ revision, blockers } = await this.#advance(blockers, turn, deadline));
     }
     return revision;
   }
 
   /** Waits until the keys that block this entry may be gone, and returns its next position. */
-  async #advance(blockers: Blockers, deadline: WaitDeadline): Promise<Position> {
+  async #advance(blockers: Blockers, turn: Joined["turn"], deadline: WaitDeadline): Promise<Position> {
     const { client, ended } = this.session;
     const { queue, predecessor } = blockers;
+    using scope = anySignal(ended, deadline.over);
+    const early = turn && (await raceAbort(turn, scope));
+    // That read was sent before the join was applied, so it may show an earlier key of this session, at an earlier time.
+    const isOwn = early?.succeeded && early.responses[0]?.createRevision === this.#createRevision;
+    if (isOwn) return this.#toPosition(queue, early.responses, early.revision, deadline);
     // The read is skipped while the predecessor exists. Its session may create the same key again, behind ours.
     const isGone = predecessor && compare(predecessor.keyBytes).createRevision("!=", predecessor.createRevision);
     const read = isGone === undefined ? this.#positionRead(queue) : this.#positionRead(queue).if(isGone);
-    using scope = anySignal(ended, deadline.over);
-    const waited = predecessor && (await waitInMember(read, scope));
+    const hasWaited = early?.succeeded === false;
+    const waited = predecessor === undefined || hasWaited ? undefined : await waitInMember(read, scope);
     if (waited?.succeeded) return this.#toPosition(queue, waited.responses, waited.revision, deadline);
     // etcd serves a watch that starts in the past only every 100 ms. This one starts now, and a read covers the gap.
     await using watch = watchDeletes(client, blockers, { signal: scope.signal, ref: true });
@@ -268,9 +311,13 @@ export class QueueEntry {
     return this.#toPosition(queue, responses, revision, deadline);
   }
 
-  /** Returns the txn that reads the own key and the keys before it at one revision. */
+  /** Returns the txn that reads the own key and the keys before it at one revision. Before the join, the member sets that bound. */
   #positionRead(queue: WaitQueue) {
-    const before = readWaiters(queue, lookBack(queue), this.#createRevision - 1n);
+    const before = readWaiters(
+      queue,
+      lookBack(queue),
+      this.#createRevision === 0n ? undefined : this.#createRevision - 1n,
+    );
     return this.session.client.txn().then(op.get(this.key, { codec: anyValue }), before);
   }
 
@@ -459,10 +506,15 @@ export class QueueEntry {
  * Commits `read` once its condition holds, if that is soon, which saves creating and canceling a watch. Returns
  * `undefined` if the server offers no waiting read, or the read fails.
  */
-async function waitInMember<Ops extends readonly Op<unknown>[]>(read: Txn<Ops>, signal: CancelSignal) {
+async function waitInMember<Ops extends readonly Op<unknown>[]>(
+  read: Txn<Ops>,
+  signal: CancelSignal,
+  { isTurn = false } = {},
+) {
   try {
     // The join or read that found the blocking key has just returned, so any later state is one of this acquisition.
-    return await read.commitWaiting({ signal, timeout: waitingReadTimeoutMs }, { isMonotonic: true });
+    // A read that is sent with the join counts only if it shows the key that the join has created.
+    return await read.commitWaiting({ signal, timeout: waitingReadTimeoutMs }, { isMonotonic: true, isTurn });
   } catch (error) {
     if (signal.aborted) throw signal.reason;
     if (!(error instanceof QuorateError)) throw error;

@@ -73,6 +73,8 @@ export class Session
   readonly client: Client;
   /** @internal The number of consecutive acquisitions that found their wait queue empty. */
   emptyJoins = 0;
+  /** @internal Whether the last wait queue in which an acquisition found other keys was short. */
+  hadShortQueue = false;
   /** @internal Aborts with {@link signal}, but is cheaper to listen to. Reading it does not check the deadline. */
   readonly ended = new Canceler();
   readonly #lease: LeaseHandle;

@@ -108,11 +108,12 @@ export const authMethods = {
 export const bindMethod = method(LeaseBindingDefinition, LeaseBindingDefinition.methods.bind, "read");
 export const lineageMethod = method(LineageDefinition, LineageDefinition.methods.get, "read");
 export const waitMethod = method(WaitDefinition, WaitDefinition.methods.txn, "read");
+export const turnMethod = method(WaitDefinition, WaitDefinition.methods.turn, "read");
 
 export const methodsByPath: ReadonlyMap<string, RpcMethod<unknown, unknown>> = new Map(
   [
     kvMethods,
-    { watchMethod, bindMethod, lineageMethod, waitMethod },
+    { watchMethod, bindMethod, lineageMethod, waitMethod, turnMethod },
     leaseMethods,
     clusterMethods,
     maintenanceMethods,

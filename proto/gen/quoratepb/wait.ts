@@ -33,6 +33,21 @@ export const WaitDefinition = {
       responseStream: false,
       options: {},
     },
+    /**
+     * A waiting read that a contender sends together with its join, when it knows neither its create revision nor its
+     * predecessor. The txn has one comparison, that the create revision of the contender's key is greater than 0, and two
+     * ranges in `success`: that key, and its queue. The member waits at most 250 ms for the key to exist. The predecessor is
+     * then the newest older key in the queue. If there is one, the member continues as in `Txn`, with the comparison that the
+     * predecessor's create revision has changed. The queue is read without the contender's key and newer ones.
+     */
+    turn: {
+      name: "Turn",
+      requestType: TxnRequest as typeof TxnRequest,
+      requestStream: false,
+      responseType: TxnResponse as typeof TxnResponse,
+      responseStream: false,
+      options: {},
+    },
   },
 } as const;
 
@@ -44,6 +59,14 @@ export interface WaitServiceImplementation<CallContextExt = {}> {
    * Like that, it is linearizable unless all its ranges are serializable.
    */
   txn(request: TxnRequest, context: CallContext & CallContextExt): Promise<DeepPartial<TxnResponse>>;
+  /**
+   * A waiting read that a contender sends together with its join, when it knows neither its create revision nor its
+   * predecessor. The txn has one comparison, that the create revision of the contender's key is greater than 0, and two
+   * ranges in `success`: that key, and its queue. The member waits at most 250 ms for the key to exist. The predecessor is
+   * then the newest older key in the queue. If there is one, the member continues as in `Txn`, with the comparison that the
+   * predecessor's create revision has changed. The queue is read without the contender's key and newer ones.
+   */
+  turn(request: TxnRequest, context: CallContext & CallContextExt): Promise<DeepPartial<TxnResponse>>;
 }
 
 export interface WaitClient<CallOptionsExt = {}> {
@@ -54,6 +77,14 @@ export interface WaitClient<CallOptionsExt = {}> {
    * Like that, it is linearizable unless all its ranges are serializable.
    */
   txn(request: DeepPartial<TxnRequest>, options?: CallOptions & CallOptionsExt): Promise<TxnResponse>;
+  /**
+   * A waiting read that a contender sends together with its join, when it knows neither its create revision nor its
+   * predecessor. The txn has one comparison, that the create revision of the contender's key is greater than 0, and two
+   * ranges in `success`: that key, and its queue. The member waits at most 250 ms for the key to exist. The predecessor is
+   * then the newest older key in the queue. If there is one, the member continues as in `Txn`, with the comparison that the
+   * predecessor's create revision has changed. The queue is read without the contender's key and newer ones.
+   */
+  turn(request: DeepPartial<TxnRequest>, options?: CallOptions & CallOptionsExt): Promise<TxnResponse>;
 }
 
 type Builtin = Date | Function | Uint8Array | string | number | boolean | bigint | undefined;

@@ -17,6 +17,7 @@ const auditTable: { readonly [P in RpcPath]: AuditCategory } = {
   "/etcdserverpb.KV/DeleteRange": "write",
   "/etcdserverpb.KV/Txn": "write",
   "/quoratepb.Wait/Txn": "read",
+  "/quoratepb.Wait/Turn": "read",
   "/etcdserverpb.KV/Compact": "admin",
 
   "/etcdserverpb.Watch/Watch": "read",

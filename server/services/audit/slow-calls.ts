@@ -8,6 +8,12 @@ import { maxWaitMs } from "../concurrency/deletion-waits.ts";
 import { waitWireDefinition } from "../grpc/definitions.ts";
 import { requestFieldsOf } from "./request-fields.ts";
 
+const maxWaitMsByPath: ReadonlyMap<string, number> = new Map([
+  [waitWireDefinition.txn.path, maxWaitMs],
+  // It waits for the contender's key, and then for its predecessor.
+  [waitWireDefinition.turn.path, 2 * maxWaitMs],
+]);
+
 /** Wraps `observer` to also log unary calls that take at least `limitMs`, not counting the wait of a waiting read. */
 export function reportSlowCalls(observer: CallObserver, limitMs: number, logger: StructuredLogger): CallObserver {
   const limitSeconds = limitMs / 1000;
@@ -17,7 +23,8 @@ export function reportSlowCalls(observer: CallObserver, limitMs: number, logger:
       observer.afterCall?.(method, status, durationSeconds, call);
       if (durationSeconds < limitSeconds || method.kind !== "unary") return;
       const tookMs = durationSeconds * 1000;
-      if (method.path === waitWireDefinition.txn.path && tookMs < limitMs + maxWaitMs) return;
+      const allowedWaitMs = maxWaitMsByPath.get(method.path);
+      if (allowedWaitMs !== undefined && tookMs < limitMs + allowedWaitMs) return;
       const { key, rangeEnd, prefix, name } = requestFieldsOf(call.request);
       logger.log("warn", "request stats", {
         "start time": new Date(Date.now() - tookMs).toISOString(),

@@ -1,5 +1,5 @@
-// Delays waiting reads until a key is deleted. A wait may end early for any reason, because the read that follows shows
-// whether the key is gone. A limit therefore rejects nothing: the client falls back to a watch.
+// Delays waiting reads until a key is deleted or written. A wait may end early for any reason, because the read that follows shows
+// whether that has happened. A limit therefore rejects nothing: the client falls back to a watch.
 
 import type { ByteString } from "../../../lib/bytes/byte-string.ts";
 import type { Clock } from "../../../lib/time/clock.ts";
@@ -15,6 +15,8 @@ export const maxWaitMs = 250;
 export const maxWaits = 1024;
 /** A larger request would hold memory that the connection's other requests need. */
 const maxRequestBytes = 1024;
+
+type KeyEvent = "put" | "delete";
 
 export interface DeletionWaitsOptions {
   readonly hub: WatchHub;
@@ -34,13 +36,13 @@ export class DeletionWaits {
     this.#pacer = new Pacer(options.clock, steps);
   }
 
-  /** Resolves at the next deletion of `key`, after {@link maxWaitMs}, or earlier. */
-  async wait(key: ByteString, context: CallContext): Promise<void> {
+  /** Resolves at the next `event` of `key`, after {@link maxWaitMs}, or earlier. */
+  async wait(key: ByteString, context: CallContext, event: KeyEvent = "delete"): Promise<void> {
     if (!this.#admits(context)) return;
     const { user } = context;
     this.#addToCount(user, 1);
     try {
-      await this.#watch(key, context);
+      await this.#watch(key, event, context);
       // One deletion can end many waits, as when readers wait for a writer.
       await this.#pacer.wait(context.connection.account);
     } finally {
@@ -62,7 +64,7 @@ export class DeletionWaits {
   }
 
   /** The watcher is charged to the caller, like that of the watch that it replaces. */
-  async #watch(key: ByteString, { user, signal, connection }: CallContext): Promise<void> {
+  async #watch(key: ByteString, event: KeyEvent, { user, signal, connection }: CallContext): Promise<void> {
     const { hub, clock, waitingCalls } = this.#options;
     const ended = Promise.withResolvers<void>();
     const end = (): void => ended.resolve();
@@ -77,8 +79,8 @@ export class DeletionWaits {
         range: { kind: "key", key },
         startRevision: 0,
         watchId: 0n,
-        wantsPuts: false,
-        wantsDeletes: true,
+        wantsPuts: event === "put",
+        wantsDeletes: event === "delete",
         wantsPrevious: false,
         wantsProgress: false,
         allowsFragments: false,

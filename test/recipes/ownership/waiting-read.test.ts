@@ -5,29 +5,13 @@
 import assert from "node:assert/strict";
 import { subscribe, unsubscribe } from "node:diagnostics_channel";
 import { Mutex, ReadWriteLock } from "../../../recipes/index.ts";
-import { type Client, type ClientOptions, compare, op } from "../../../sdk/index.ts";
+import { type Client, compare, op } from "../../../sdk/index.ts";
 import { maxWaitMs } from "../../../server/services/concurrency/deletion-waits.ts";
 import { leaderOf } from "../../robustness/sim/world.ts";
-import { type SimulatedClient, type Simulation, simulate } from "../../support/simulation.ts";
+import { type Simulation, simulate } from "../../support/simulation.ts";
 import { sleep, waitFor } from "../../support/wait.ts";
 import { isSettled, keysBelow } from "../support.ts";
-
-/** Long enough for a few requests, and well below the limit of a waiting read. */
-const briefMs = maxWaitMs / 5;
-
-const isGone = (key: string, token: bigint) => compare(key).createRevision("!=", token);
-
-/** Starts a client that has a pipeline and an open session. Some simulated connections have no pipeline. */
-async function startWaiter({ start }: Simulation, options: Partial<ClientOptions> = {}): Promise<SimulatedClient> {
-  for (;;) {
-    const started = await start(options);
-    await new Mutex(started.client, "lock-warm-up").runExclusive(() => undefined);
-    // A follower that has not applied the release would reject the waiting read.
-    await sleep(briefMs);
-    if (await started.client.txn().if(isGone("lock", 1n)).commitWaiting({})) return started;
-    await started.client.close();
-  }
-}
+import { briefMs, isGone, startWaiter } from "./waiting-client.ts";
 
 async function contend(simulation: Simulation) {
   const owner = await simulation.connect();

@@ -440,8 +440,8 @@ test("only the listed RPCs are exempt from auditing, and no secret field is logg
     "CertificateList";
   assert.deepEqual(
     exempt.filter((path) => !reads.split(" ").includes(path.split("/")[2]!)),
-    // Unlike KV.Txn, it rejects writes.
-    ["/quoratepb.Wait/Txn"],
+    // Unlike KV.Txn, they reject writes.
+    ["/quoratepb.Wait/Txn", "/quoratepb.Wait/Turn"],
   );
 });
 

@@ -7,7 +7,7 @@ import { silentLogger as logger } from "../../../../lib/log/logger.ts";
 import { noMetrics as metrics } from "../../../../lib/metrics.ts";
 import type { SeededRandom } from "../../../../lib/seeded-random.ts";
 import { TxnResponse } from "../../../../proto/gen/etcdserverpb/rpc.ts";
-import { waitMethod } from "../../../../sdk/call/methods.ts";
+import { turnMethod, waitMethod } from "../../../../sdk/call/methods.ts";
 import { CallFailure, grpcStatus } from "../../../../sdk/connection/grpc-status.ts";
 import { Pipeline, pipelinePath } from "../../../../sdk/connection/pipeline.ts";
 import type {
@@ -275,7 +275,7 @@ export class SimConnection implements Transport {
 
   unary(request: UnaryRequest): PendingCall {
     const call = this.#pipeline?.unary(request, this.#sendUnary) ?? this.#sendUnary(request);
-    if (request.path === waitMethod.path) void this.#noteWaitingRead(call.response);
+    if (request.path === waitMethod.path || request.path === turnMethod.path) void this.#noteWaitingRead(call.response);
     return call;
   }
 

@@ -69,7 +69,8 @@ export const disconnects: Workload = (cluster) => locksWith(cluster, { ttl: "20s
 /** The same with brief holds and timeouts, so that most waits end, fail or are canceled during a waiting read. */
 export const handoffs: Workload = (cluster) => {
   const { run, verify } = locksWith(cluster, {}, { pauseMs: 300, holdMs: 60, timeoutMs: 80, callers: 1 });
-  const loseResponses = (app: App) => app.repeat(8000, async () => app.faults.holdResponse("Wait/Txn").drop());
+  const loseResponses = (app: App) =>
+    app.repeat(8000, async () => app.faults.holdResponse(app.pick(["Wait/Txn", "Wait/Turn"])).drop());
   return { run: (app) => Promise.all([run(app), loseResponses(app)]), verify };
 };
 

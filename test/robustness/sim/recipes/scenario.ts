@@ -171,6 +171,7 @@ class RecipesScenario {
       "KV/Txn",
       "KV/Txn (read)",
       "Wait/Txn",
+      "Wait/Turn",
       "Lease/LeaseGrant",
     ]);
   }

@@ -78,6 +78,11 @@ const isGone = (key: string): object => ({
   target: 1,
   targetUnion: { $case: "createRevision", value: 1n },
 });
+const isCreated = (key: string): object => ({
+  ...isGone(key),
+  result: 1,
+  targetUnion: { $case: "createRevision", value: 0n },
+});
 const inside: Keys = ["b"];
 const outside: Keys = ["x"];
 
@@ -93,6 +98,15 @@ const rangeRows: readonly Row[] = ranges.filter(isAsked).flatMap((keys): Row[] =
   {
     method: "/quoratepb.Wait/Txn",
     request: txn([operation("requestRange", rangeOf(keys))], [], [isGone(inside[0])]),
+    need: { reads: [inside, keys] },
+  },
+  {
+    method: "/quoratepb.Wait/Turn",
+    request: txn(
+      [inside, keys].map((read) => operation("requestRange", rangeOf(read))),
+      [],
+      [isCreated(inside[0])],
+    ),
     need: { reads: [inside, keys] },
   },
 ]);
