@@ -1,9 +1,11 @@
-// Sends each unary call on a stream of its own, and classifies the statuses of the channel. It uses the `Channel` of grpc-js,
+// Makes unary calls, each on a stream of its own, and streaming calls, and classifies the statuses of the channel. It uses the `Channel` of grpc-js,
 // because the clients above it add half to the CPU time of a call. Tracers also wrap those clients, and have no public way
 // for a library to suppress the spans of its periodic calls.
 import { Metadata, type StatusObject } from "@grpc/grpc-js";
+import { asBuffer } from "../../lib/bytes/byte-string.ts";
 import type { Clock } from "../../lib/time/clock.ts";
 import type { PendingCall } from "../internal/transport.ts";
+import { ChannelStream } from "./channel-stream.ts";
 import type { Dialed } from "./dialer.ts";
 import { type CallFailure, classifyStatus, grpcStatus, LocalFailure } from "./grpc-status.ts";
 
@@ -21,6 +23,8 @@ export function withCode(status: StatusObject): StatusObject {
 }
 
 const noMessage = { code: grpcStatus.unimplemented, details: "No message received" };
+
+type HeaderList = readonly (readonly [name: string, value: string | Uint8Array])[];
 
 /** Receives what middleware can see of a call. */
 export interface CallObserver {
@@ -47,21 +51,35 @@ export class ChannelCaller {
     return classifyStatus({ code, details, hasServerTrailers, isRefusalDefinite, isStream }, this.#url);
   }
 
-  unary(
-    path: string,
-    message: Uint8Array,
-    headers: readonly (readonly [name: string, value: string | Uint8Array])[],
-    observer?: CallObserver,
-  ): PendingCall {
+  #createCall(path: string, headers: HeaderList) {
     const metadata = new Metadata();
-    let call: ReturnType<Dialed["channel"]["createCall"]>;
     try {
       for (const [name, value] of headers) metadata.add(name, typeof value === "string" ? value : Buffer.from(value));
-      call = this.#dialed.channel.createCall(path, Infinity, null, null, null);
+      return { call: this.#dialed.channel.createCall(path, Infinity, null, null, null), metadata };
     } catch (error) {
       // The metadata is invalid, or the channel is closed.
-      return { response: Promise.reject(new LocalFailure(error, "unsent")), cancel: () => "unsent" };
+      return new LocalFailure(error, "unsent");
     }
+  }
+
+  /** Starts a bidirectional stream, and returns its responses. */
+  stream(
+    path: string,
+    messages: AsyncIterable<Uint8Array>,
+    headers: HeaderList,
+    signal: AbortSignal,
+  ): AsyncIterator<Uint8Array> {
+    const created = this.#createCall(path, headers);
+    if (created instanceof LocalFailure) return { next: () => Promise.reject(created) };
+    const toFailure = (status: StatusObject): CallFailure =>
+      this.classify(withCode(status), status.metadata.get("content-type"), true);
+    return new ChannelStream(created.call, created.metadata, messages, signal, toFailure);
+  }
+
+  unary(path: string, message: Uint8Array, headers: HeaderList, observer?: CallObserver): PendingCall {
+    const created = this.#createCall(path, headers);
+    if (created instanceof LocalFailure) return { response: Promise.reject(created), cancel: () => "unsent" };
+    const { call, metadata } = created;
     const { promise, resolve, reject } = Promise.withResolvers<Uint8Array>();
     let response: Uint8Array | undefined;
     let isEnded = false;
@@ -92,7 +110,7 @@ export class ChannelCaller {
       },
     });
     call.startRead();
-    call.sendMessageWithContext({}, Buffer.from(message));
+    call.sendMessageWithContext({}, asBuffer(message));
     call.halfClose();
     const cancel = (): "sent" => {
       if (!isEnded) call.cancelWithStatus(grpcStatus.canceled, "Cancelled on client");

@@ -1,4 +1,4 @@
-// Makes calls on a channel. Streams, and all calls if there is middleware, go through nice-grpc. Messages are passed in and
+// Makes calls on a channel. If there is middleware, they go through nice-grpc. Messages are passed in and
 // out as bytes, and every error becomes a CallFailure. This module loads the gRPC packages, so it is imported on demand.
 import type { StatusObject } from "@grpc/grpc-js";
 // The package's index would also load its server, which delays the first connection.
@@ -166,9 +166,8 @@ class GrpcClient implements Transport {
     const maxSendBytes = limitOf(channelOptions["grpc.max_send_message_length"]);
     if (Math.min(maxReceiveBytes, maxSendBytes) < maxPipelineMessageBytes) return undefined;
     // Middleware sees the calls, not the stream that carries them.
-    const stub = this.#createStub([], pipelinePath, true, rawTypes);
     return new Pipeline({
-      start: (messages, signal) => this.#bareStream(stub, messages, { signal }),
+      start: (messages, signal) => this.#caller.stream(pipelinePath, messages, [], signal),
       clock: { nowMs: () => clock.nowMs(), nextTurn: nextIoTurn },
       url: this.#url,
       maxReceiveBytes,
@@ -298,26 +297,8 @@ class GrpcClient implements Transport {
       const failure = new CallFailure(grpcStatus.unimplemented, "the endpoint is etcd or an HTTP/2 proxy", "answered");
       return { next: () => Promise.reject(failure) };
     }
-    const stub = this.#stub(path, true);
-    const options = { signal, metadata: GrpcMetadata(headers) };
-    return this.#middleware.length === 0
-      ? this.#bareStream(stub, messages, options)
-      : this.#stream(stub, messages, options);
-  }
-
-  /** A stream without middleware. Each generator between nice-grpc and the reader would add to the time of every message. */
-  #bareStream(
-    { path, invoke }: Stub,
-    messages: AsyncIterable<Uint8Array>,
-    options: CallOptions,
-  ): AsyncIterator<Uint8Array> {
-    const record: CallRecord = { caller: this.#caller, attempts: 0 };
-    const attempt = startAttempt(record, path, options);
-    const responses = (invoke(messages, attempt.options) as AsyncIterable<Uint8Array>)[Symbol.asyncIterator]();
-    const fail = (thrown: unknown): never => {
-      throw failureOf(record, attempt.onError(thrown), true);
-    };
-    return { next: () => responses.next().catch(fail) };
+    if (this.#middleware.length === 0) return this.#caller.stream(path, messages, Object.entries(headers), signal);
+    return this.#stream(this.#stub(path, true), messages, { signal, metadata: GrpcMetadata(headers) });
   }
 
   /** A stream through the middleware. */
@@ -339,12 +320,12 @@ class GrpcClient implements Transport {
     const stubs = isStream ? this.#streamStubs : this.#unaryStubs;
     const cached = stubs.get(path);
     if (cached !== undefined) return cached;
-    const stub = this.#createStub(this.#middleware, path, isStream, this.#messageTypes?.get(path) ?? rawTypes);
+    const stub = this.#createStub(path, isStream, this.#messageTypes?.get(path) ?? rawTypes);
     if (stubs.size < maxStubs) stubs.set(path, stub);
     return stub;
   }
 
-  #createStub(middleware: readonly ClientMiddleware[], path: string, isStream: boolean, types: MessageTypes): Stub {
+  #createStub(path: string, isStream: boolean, types: MessageTypes): Stub {
     const method = {
       path,
       requestStream: isStream,
@@ -356,7 +337,7 @@ class GrpcClient implements Transport {
       options: {},
     };
     // nice-grpc runs the middleware that was added last first.
-    const layers = middleware.length === 0 ? [] : [...middleware, recorder];
+    const layers = [...this.#middleware, recorder];
     const factory = layers.reduceRight((inner, next) => inner.use(next), createClientFactory());
     return { path, types, invoke: factory.create({ method }, this.#dialed.channel).method as Stub["invoke"] };
   }
