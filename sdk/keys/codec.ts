@@ -18,6 +18,10 @@ export interface Codec<Out, In = Out> {
   decode(bytes: Uint8Array): Out | PromiseLike<Out>;
 }
 
+/** The constructor copies faster than `from`, but would take a number from a JavaScript caller for a length. */
+const copyOfBytes = (bytes: Uint8Array): Uint8Array =>
+  ArrayBuffer.isView(bytes) ? new Uint8Array(bytes) : Uint8Array.from(bytes);
+
 const strictDecoder = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
 
 /**
@@ -39,8 +43,8 @@ export const stringCodec: Codec<string> = {
 /** Raw bytes. They are copied in both directions, so the caller may reuse its buffers. */
 export const bytesCodec: Codec<Uint8Array> = {
   name: "bytes",
-  encode: (value) => Uint8Array.from(value),
-  decode: (value) => Uint8Array.from(value),
+  encode: copyOfBytes,
+  decode: copyOfBytes,
 };
 
 /**
