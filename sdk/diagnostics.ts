@@ -50,3 +50,7 @@ export const callChannel = channel("quorate:call");
 export const connectionChannel = channel("quorate:connection");
 export const watchChannel = channel("quorate:watch");
 export const leaseChannel = channel("quorate:lease");
+
+export function publishWatchEvent(event: WatchDiagnostics["event"], key: string, revision: bigint): void {
+  if (watchChannel.hasSubscribers) watchChannel.publish({ event, key, revision });
+}

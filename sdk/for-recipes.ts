@@ -23,5 +23,6 @@ export { createDeadlineSignal, type DeadlineSignal } from "./lease/deadline-sign
 export type { LeaseInfo } from "./lease/lease.ts";
 export { formatLeaseId, type LeaseHandle } from "./lease/lease-handle.ts";
 export type { Credentials, TlsSource } from "./options.ts";
+export type { DeletionWatch, DeletionWatchEnd } from "./watch/deletion-watch.ts";
 export { RangeMirror } from "./watch/range-mirror.ts";
 export type { InvalidEvent } from "./watch/watch-event.ts";

@@ -36,7 +36,7 @@ type RetryOptions = FailureWarning & {
 const isTransient = (error: unknown): boolean => isRetryable(error) || error instanceof SessionLostError;
 
 /** Consecutive failures of one piece of work. */
-class FailureSeries {
+export class FailureSeries {
   readonly #client: Client;
   readonly #options: RetryOptions;
   #current: { readonly sinceMs: number; readonly warned: Set<unknown>; attempts: number } | undefined;

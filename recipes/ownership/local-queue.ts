@@ -27,18 +27,18 @@ export class LocalQueue<Handoff> {
   /** How long the next batch waits before it joins. */
   joinDelayMs = 0;
   readonly #count: number;
-  readonly #onIdle: () => void;
-  /** By ticket, so that a waiter that gives up is removed in constant time. */
-  readonly #waiters = new Map<number, LocalWaiter<Handoff>>();
+  readonly #queues: TransientMap<string, LocalQueue<Handoff>>;
+  readonly #name: string;
+  /** By ticket, so that a waiter that gives up is removed in constant time. Most queues never have a waiter. */
+  #waiters: Map<number, LocalWaiter<Handoff>> | undefined;
   #firstTicket = 1;
   #lastTicket = 0;
   #taken = 0;
 
   /** The caller must call {@link tryEnter} before it awaits anything. */
-  static of<Handoff>(session: Session, { name, count }: LocalLimit): LocalQueue<Handoff> {
+  static of<Handoff>(session: Session, limit: LocalLimit): LocalQueue<Handoff> {
     const queues = queuesOf<Handoff>(session);
-    if (queues.get(name) === undefined) queues.set(name, new LocalQueue(count, () => queues.delete(name)));
-    return queues.get(name)!;
+    return queues.get(limit.name) ?? new LocalQueue(queues, limit);
   }
 
   /** Returns the queue of that name if it has waiters. */
@@ -47,18 +47,20 @@ export class LocalQueue<Handoff> {
     return queue?.first === undefined ? undefined : queue;
   }
 
-  private constructor(count: number, onIdle: () => void) {
+  private constructor(queues: TransientMap<string, LocalQueue<Handoff>>, { name, count }: LocalLimit) {
     this.#count = count;
-    this.#onIdle = onIdle;
+    this.#queues = queues;
+    this.#name = name;
+    queues.set(name, this);
   }
 
   get length(): number {
-    return this.#waiters.size;
+    return this.#waiters?.size ?? 0;
   }
 
   get first(): LocalWaiter<Handoff> | undefined {
-    while (this.#firstTicket < this.#lastTicket && !this.#waiters.has(this.#firstTicket)) this.#firstTicket++;
-    return this.#waiters.get(this.#firstTicket);
+    while (this.#firstTicket < this.#lastTicket && !this.#waiters?.has(this.#firstTicket)) this.#firstTicket++;
+    return this.#waiters?.get(this.#firstTicket);
   }
 
   get lastTicket(): number {
@@ -75,15 +77,16 @@ export class LocalQueue<Handoff> {
   /** Waits for a slot, of which none may be free. Rejects with the reason of `signal` if that aborts first. */
   wait(signal: CancelSignal, batchGroup: string | undefined): Promise<Handoff | undefined> {
     return new Promise((resolve, reject) => {
+      const waiters = (this.#waiters ??= new Map());
       const ticket = ++this.#lastTicket;
       const admit = (handoff?: Handoff): void => {
-        this.#waiters.delete(ticket);
+        waiters.delete(ticket);
         stopListening();
         resolve(handoff);
       };
-      this.#waiters.set(ticket, { ticket, batchGroup, admit });
+      waiters.set(ticket, { ticket, batchGroup, admit });
       const stopListening = onAbort(signal, () => {
-        this.#waiters.delete(ticket);
+        waiters.delete(ticket);
         reject(signal.reason);
       });
     });
@@ -93,7 +96,7 @@ export class LocalQueue<Handoff> {
   leave(): void {
     const { first } = this;
     if (first !== undefined) first.admit();
-    else if (--this.#taken === 0) this.#onIdle();
+    else if (--this.#taken === 0) this.#queues.delete(this.#name);
   }
 }
 

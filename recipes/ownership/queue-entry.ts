@@ -62,6 +62,10 @@ interface Joined {
 
 type PositionResult = TxnResult<[Op<KeyValue<Uint8Array> | undefined>, Op<ListResult<Uint8Array>>], []>;
 
+interface LocalSlot {
+  leave(): void;
+}
+
 /** What a release found: the key still existed, it was already gone, or the session was lost before a response. */
 export type KeyOutcome = "present" | "absent" | "session";
 
@@ -80,7 +84,7 @@ export class QueueEntry {
   /** Aborts when the entry starts to leave. */
   readonly leaving = new Canceler();
   readonly #place: WaiterSpec;
-  readonly #onLeft: () => void;
+  readonly #slot: LocalSlot;
   #localLock: LocalLock | undefined;
   #value = "";
   #createRevision = 0n;
@@ -88,11 +92,11 @@ export class QueueEntry {
   #hasUnknownWrite = false;
   #removal: Promise<KeyOutcome> | undefined;
 
-  /** `onLeft` is called once, when the session's next caller may use the key. */
-  constructor(session: Session, place: WaiterSpec, onLeft: () => void) {
+  /** The entry leaves `slot` once, when the session's next caller may use the key. */
+  constructor(session: Session, place: WaiterSpec, slot: LocalSlot) {
     this.session = session;
     this.#place = place;
-    this.#onLeft = onLeft;
+    this.#slot = slot;
   }
 
   get name(): string {
@@ -477,7 +481,7 @@ export class QueueEntry {
     } finally {
       if (this.#hasUnknownWrite) this.#localLock!.hasUnknownWrite = true;
       this.#localLock?.leave();
-      this.#onLeft();
+      this.#slot.leave();
     }
   }
 

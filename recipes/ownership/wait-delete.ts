@@ -1,4 +1,4 @@
-// Waits for keys to be deleted. Waiters use it for their predecessors, and holders for their own key.
+// Waits for keys to be deleted. Waiters use it for their predecessors, and barriers for their keys.
 import { type Client, CompactedError, type Watch } from "../../sdk/index.ts";
 import type { Deletions } from "./waiter-spec.ts";
 

@@ -229,7 +229,7 @@ export class WatchMux {
   }
 
   #interrupted(): void {
-    for (const watcher of [...this.#attached]) watcher.onInterrupted();
+    for (const watcher of [...this.#attached]) watcher.onInterrupted?.();
   }
 
   #failAll(error: QuorateError): void {
@@ -295,7 +295,7 @@ export class WatchMux {
     // Only a new watch is rejected for lack of capacity. An established one must survive the loss of its member.
     if (error.retryable && watcher.isEstablished()) {
       stream.watches.postpone(watcher);
-      watcher.onInterrupted();
+      watcher.onInterrupted?.();
       return;
     }
     this.detach(watcher);

@@ -19,13 +19,13 @@ export interface MuxWatcher {
   /** Whether any member has ever confirmed the watch. */
   isEstablished(): boolean;
   /** The stream failed, or its member has no capacity for the watch. The watch stays attached and is recreated. */
-  onInterrupted(): void;
+  onInterrupted?(): void;
   /** Receives the events of complete revisions, in order. */
   onEvents(events: readonly Event[], header: Header): void;
   /** Every event up to and including the header's revision was received. */
   onProgress(header: Header): void;
   /** The watch has received every change that was made before `at`. */
-  onCurrent(at: Instant): void;
+  onCurrent?(at: Instant): void;
   /** The requested revision has been compacted. The watch is now detached. */
   onCompacted(compactRevision: bigint): void;
   /** The watch failed permanently and is now detached. */
@@ -248,7 +248,7 @@ export class WatchStream {
       return;
     }
     const revision = header?.revision ?? 0n;
-    watch.confirmed = { id, position: this.#catchUp.add(startRevision, revision, (at) => watcher.onCurrent(at)) };
+    watch.confirmed = { id, position: this.#catchUp.add(startRevision, revision, (at) => watcher.onCurrent?.(at)) };
     this.#byId.set(id, watch);
     watcher.onCreated(revision);
     this.#options.onCreated(revision < startRevision - 1n);
