@@ -82,7 +82,7 @@ eachTarget((world) => {
     assert(messages.some((message) => (message as { created?: boolean }).created === true));
   });
 
-  test("OpenTelemetry's gRPC instrumentation leaves the pipeline on, and sees no unary call", async () => {
+  test("OpenTelemetry's gRPC instrumentation sees only the streams that pass through middleware", async () => {
     const program = `
       const { GrpcInstrumentation } = await import("@opentelemetry/instrumentation-grpc");
       const otel = await import("@opentelemetry/sdk-trace");
@@ -99,11 +99,7 @@ eachTarget((world) => {
       console.log(JSON.stringify(started));`;
     const args = ["--input-type=module", "-e", program, world.server.endpoint];
     const { stdout } = await mustRun(process.execPath, args, { cwd: repositoryRoot });
-    const streams = [
-      ...(world.target.name === "etcd" ? [] : ["grpc.quoratepb.Pipeline/Calls"]),
-      "grpc.etcdserverpb.Watch/Watch",
-    ];
-    assert.deepEqual(JSON.parse(stdout), [...streams, ...streams]);
+    assert.deepEqual(JSON.parse(stdout), ["grpc.etcdserverpb.Watch/Watch"]);
   });
 });
 
