@@ -50,7 +50,7 @@ const leasedForms: Forms = [
   ["semaphore", /^(?<name>.+)\/holders\/[^/]+$/s],
   ["barrier", /^(?<name>.+)\/waiters\/(?<lease>\w+)-[^/]+$/s],
   ["message", /^(?<name>.+)\/messages\/n-(?<lease>\w+)-[^/]+$/s],
-  ["receipt", /^(?<name>.+)\/receipts\/(?<lease>\w+)-[^/]+$/s],
+  ["receipt", /^(?<name>.+)\/receipts\/(?:turns\/)?(?<lease>\w+)-[^/]+$/s],
   ["receipt", /^(?:__)?(?<name>.+)\/\/writers\/(?<lease>\w+)-[^/]+$/s],
   ["flatLock", flatLock],
 ];

@@ -1,6 +1,7 @@
 // Exactly-once read-modify-write on a single key, even if responses are lost.
 //   <name>                             the value
 //   <name>/receipts/<lease>-<random>   idempotency keys, see idempotent-writer.ts
+//   <name>/receipts/turns/…            the writers that wait, see writer-turn.ts
 
 import { raceAbort } from "../../lib/async/abort.ts";
 import { bytesCodec, type CallOptions, type Client, compare, type KeyValue, op } from "../../sdk/index.ts";
@@ -16,6 +17,7 @@ import { checkedName } from "../ownership/contenders.ts";
 import type { Sessions } from "../session/session-source.ts";
 import { ConflictBackoff } from "./conflict-backoff.ts";
 import { IdempotentWriter } from "./idempotent-writer.ts";
+import { WriterTurn } from "./writer-turn.ts";
 
 export type Stored = Pick<KeyValue<Uint8Array>, "value" | "modRevision"> | undefined;
 type Decide = (stored: Stored) => Uint8Array | undefined;
@@ -29,6 +31,7 @@ const revisionOf = (stored: Stored): bigint => stored?.modRevision ?? 0n;
 export class AtomicValue {
   readonly name: string;
   readonly #client: Client;
+  readonly #sessions: Sessions;
   readonly #writer: IdempotentWriter;
   /** The last value seen. If it is outdated, the compare fails and costs one extra round trip. */
   #guess: { readonly stored: Stored } | undefined;
@@ -38,6 +41,7 @@ export class AtomicValue {
   constructor(client: Client, name: string, sessions: Sessions) {
     this.name = checkedName(name);
     this.#client = client;
+    this.#sessions = sessions;
     this.#writer = new IdempotentWriter(client, sessions, name, `${name}/receipts`);
   }
 
@@ -71,18 +75,19 @@ export class AtomicValue {
    */
   async update(decide: (stored: Stored) => Promise<Uint8Array | undefined>, deadline: WaitDeadline): Promise<bigint> {
     let stored = await this.read(deadline);
-    const pacing = new ConflictBackoff(this.#client);
+    using turn = new WriterTurn(this.#sessions, this.name, deadline);
+    const pacing = new ConflictBackoff(this.#client, turn);
     for (;;) {
       const next = await decide(stored);
       if (next === undefined) return revisionOf(stored);
       const swap = await this.#inTurn(
         deadline,
-        async () => this.#overtaken(stored) ?? this.#swap(stored, next, deadline),
+        async () => this.#overtaken(stored) ?? this.#swap(stored, next, turn, deadline),
       );
       if (swap.kind === "written") return swap.revision;
       const hasPaused = swap.kind === "conflict" && (await pacing.afterConflict(deadline.signal));
       if (deadline.signal.aborted) throw deadline.error;
-      stored = hasPaused ? await this.read(deadline) : swap.stored;
+      stored = hasPaused ? (turn.takeRead() ?? { stored: await this.read(deadline) }).stored : swap.stored;
     }
   }
 
@@ -102,7 +107,8 @@ export class AtomicValue {
   }
 
   async #change(decide: Decide, deadline: WaitDeadline, onNotApplied?: () => void): Promise<bigint> {
-    const pacing = new ConflictBackoff(this.#client);
+    using turn = new WriterTurn(this.#sessions, this.name, deadline);
+    const pacing = new ConflictBackoff(this.#client, turn);
     for (let failures = 0; ;) {
       if (deadline.signal.aborted) throw deadline.error;
       const isGuess = this.#guess !== undefined;
@@ -114,37 +120,38 @@ export class AtomicValue {
         this.#guess = undefined;
         continue;
       }
-      const swap = await this.#write(stored, next, deadline);
+      const swap = await this.#write(stored, next, turn, deadline);
       if (swap?.kind === "written") return swap.revision;
       onNotApplied?.();
       if (swap === undefined) await backoff(this.#client, ++failures, deadline.signal, { maxMs: maxConflictBackoffMs });
-      else if (await pacing.afterConflict(deadline.signal)) this.#guess = undefined;
+      else if (await pacing.afterConflict(deadline.signal)) this.#guess = turn.takeRead();
     }
   }
 
   /** Repeats a write until the cluster has decided it. */
-  async #swap(stored: Stored, next: Uint8Array, deadline: WaitDeadline): Promise<Swap> {
+  async #swap(stored: Stored, next: Uint8Array, turn: WriterTurn, deadline: WaitDeadline): Promise<Swap> {
     for (let failures = 1; ; failures++) {
       if (deadline.signal.aborted) throw deadline.error;
-      const swap = await this.#write(stored, next, deadline);
+      const swap = await this.#write(stored, next, turn, deadline);
       if (swap !== undefined) return swap;
       await backoff(this.#client, failures, deadline.signal, { maxMs: maxConflictBackoffMs });
     }
   }
 
   /** Returns `undefined` if the write was not applied for a reason other than a conflict, and can be sent again. */
-  async #write(stored: Stored, next: Uint8Array, deadline: WaitDeadline): Promise<Swap | undefined> {
+  async #write(stored: Stored, next: Uint8Array, turn: WriterTurn, deadline: WaitDeadline): Promise<Swap | undefined> {
     this.#guess = undefined;
     const result = await this.#writer.write(
       {
         conditions: [compare(this.name).modRevision("==", stored?.modRevision ?? 0n)],
-        writes: [op.put(this.name, next, { codec: bytesCodec })],
+        writes: [op.put(this.name, next, { codec: bytesCodec }), ...turn.removals],
         otherwise: [op.get(this.name, { codec: bytesCodec })] as const,
       },
       deadline,
     );
     if (result.kind === "notApplied") return undefined;
     if (result.kind === "written") {
+      turn.onWritten();
       this.#guess = { stored: { modRevision: result.revision, value: Uint8Array.from(next) } };
       return result;
     }
