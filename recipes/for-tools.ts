@@ -58,11 +58,15 @@ export { readLeases } from "./internal/read-leases.ts";
 export { retryRead, waitForCluster } from "./internal/waiting.ts";
 export type { JobInstance, StoredJob } from "./jobs/job-info.ts";
 export { maxResults as maxJobResults } from "./jobs/job-records.ts";
+export { acquireWithin, type Contender } from "./lock/acquire-within.ts";
 export { type HolderInfo, parseHolder } from "./ownership/contenders.ts";
+export type { Ownership } from "./ownership/ownership.ts";
+export { runOwning } from "./ownership/run-owning.ts";
 export type { KeyWithLease } from "./ownership/waiter-spec.ts";
 export { longWaitMs } from "./queue/backlog-monitor.ts";
 export { StoredLayout } from "./queue/stored-layout.ts";
 export { formatDestination } from "./registry/calls/destination.ts";
+export { ServiceForwarder } from "./registry/calls/service-forwarder.ts";
 export { inspectLeasedInstances, type LeasedInstance } from "./registry/catalog/inspection.ts";
 export type { MergedInstance } from "./registry/catalog/service-instance.ts";
 export { ProbeAllowList } from "./registry/persistent/allow-list.ts";
@@ -96,5 +100,6 @@ export {
   readEnvoySettings,
 } from "./registry/records/envoy-settings.ts";
 export { groupByZone, weighByShare, type ZoneGroup } from "./registry/resolver/locality.ts";
+export { killAfterMsOf } from "./session/kill-deadline.ts";
 export { type Entry, namedCount, ShardState, shardKey, shardsPrefix } from "./shards/layout.ts";
 export { skipMessages } from "./topic/topic-position.ts";

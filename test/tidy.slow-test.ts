@@ -62,6 +62,7 @@ const layers: { readonly [path: string]: readonly string[] } = {
   "tools/proxy/": [...client, "server/transport/", "server/services/", "proto/gen/"],
   "tools/discovery/": [...client, "tools/sidecar-hosts.ts", "recipes/for-tools.ts"],
   "tools/diagnostics/": [...lib, "sdk/", "recipes/for-tools.ts", "tools/discovery/", "proto/"],
+  "tools/local-api/": ["lib/", "sdk/index.ts", "recipes/for-tools.ts"],
   "tools/console/shared/": ["tools/diagnostics/history-types.ts"],
   "tools/console/app/": ["tools/console/shared/", "lib/text/shell-quote.ts", "lib/time/backoff.ts"],
   "tools/console/": [
@@ -85,7 +86,7 @@ const packageHomes: { readonly [name: string]: readonly string[] } = {
   "@cfworker/json-schema": ["recipes/config/"],
   "@exodus/bytes": ["lib/text/decode.ts", "tools/cli/"],
   "@grpc/grpc-js": ["sdk/", "recipes/registry/", "tools/discovery/xds/"],
-  "@hono/node-server": ["tools/console/"],
+  "@hono/node-server": ["tools/console/", "tools/local-api/"],
   "@inquirer/password": ["tools/cli/"],
   "@nestjs/common": ["recipes/nestjs/"],
   "@nestjs/core": ["recipes/nestjs/"],
@@ -99,7 +100,7 @@ const packageHomes: { readonly [name: string]: readonly string[] } = {
   diff: ["tools/console/app/"],
   "dns-packet": ["tools/discovery/dns/"],
   fastify: ["recipes/fastify/"],
-  hono: ["tools/console/", "tools/discovery/http/route.ts"],
+  hono: ["tools/console/", "tools/local-api/", "tools/discovery/http/route.ts"],
   "http-proxy-agent": ["server/backup/s3-agents.ts"],
   "https-proxy-agent": ["server/backup/s3-agents.ts"],
   "ipaddr.js": ["server/transport/tls/", "tools/discovery/dns/"],
@@ -122,7 +123,7 @@ const packageHomes: { readonly [name: string]: readonly string[] } = {
   "string-width": ["tools/cli/"],
   yaml: ["recipes/config/yaml.ts"],
   yargs: ["tools/cli/"],
-  zod: ["tools/console/"],
+  zod: ["tools/console/", "tools/local-api/"],
 };
 
 /** Code that the simulator or a browser runs, with the only modules of Node.js that it may import: their pure functions. */

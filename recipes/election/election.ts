@@ -5,8 +5,9 @@ import { type CallOptions, type Client, compare, op } from "../../sdk/index.ts";
 import { checkCallOptions, checkOptions, checkType } from "../../sdk/internal/options.ts";
 import { isUnconfirmed, withUnknownOutcome } from "../errors.ts";
 import { retry, type WaitDeadline, waitForCluster } from "../internal/waiting.ts";
+import type { Contender } from "../lock/acquire-within.ts";
 import type { RecipeOptions } from "../options.ts";
-import { type Acquired, acquire, type Claim } from "../ownership/acquire.ts";
+import { type Acquired, acquire, type Claim, tryAcquire } from "../ownership/acquire.ts";
 import { checkedName } from "../ownership/contenders.ts";
 import { waiterSpecOf } from "../ownership/lock-kinds.ts";
 import { readLockState } from "../ownership/lock-state.ts";
@@ -149,14 +150,28 @@ export class Election {
   async campaignForRecipe(value: string, options: CallOptions): Promise<Leadership> {
     checkType(value, "string", "value");
     checkCallOptions(options, []);
-    const claim: Claim = {
+    return new Leadership(await acquire(this.#claimOf(value), options), value);
+  }
+
+  /** @internal A candidate with the methods of a lock. */
+  contenderOf(value: string): Contender<Leadership> {
+    return {
+      acquire: (options) => this.campaignForRecipe(value, options),
+      tryAcquire: async (options) => {
+        const acquired = await tryAcquire(this.#claimOf(value), options);
+        return acquired && new Leadership(acquired, value);
+      },
+    };
+  }
+
+  #claimOf(value: string): Claim {
+    return {
       kind: "election",
       name: this.name,
       sessions: this.#sessions,
       place: (leaseId) => waiterSpecOf(this.name, leaseId),
       value: () => value,
     };
-    return new Leadership(await acquire(claim, options), value);
   }
 
   /**

@@ -57,8 +57,7 @@ export async function openBody(
   const { body: given, headers, signal } = request;
   if (given === undefined || Buffer.isBuffer(given)) return { body: given, headers };
   const taken = source == null ? takeStaticBody(request.toStandard()) : undefined;
-  if (taken === undefined && !isStaticSource(source))
-    return { body: await readAhead(given, false, maxReplayBytes, signal), headers };
+  if (taken === undefined && !isStaticSource(source)) return { body: await openStream(given, signal), headers };
   // The caller may change the form as soon as the call has returned its promise.
   const entries = source instanceof FormData ? [...source] : undefined;
   const isMeasurable = entries !== undefined || source instanceof Blob || "content-length" in headers;
@@ -68,6 +67,10 @@ export async function openBody(
   const size = source instanceof Blob ? source.size : entries && (await formSizeOf(entries));
   return { body, headers: size === undefined ? headers : { ...headers, "content-length": String(size) } };
 }
+
+/** Returns the whole stream if it is small and ends soon, so that it can be sent again. */
+export const openStream = (stream: ReadableStream<Uint8Array>, signal: AbortSignal | undefined): Promise<RequestBody> =>
+  readAhead(stream, false, maxReplayBytes, signal);
 
 /**
  * Reads a body until it ends or has more than `maxBytes`.

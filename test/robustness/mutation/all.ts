@@ -4,6 +4,7 @@ import { commandMutants } from "./commands.ts";
 import { consoleMutants } from "./console.ts";
 import { discoveryMutants } from "./discovery.ts";
 import { importMutants } from "./imports.ts";
+import { localApiMutants } from "./local-api.ts";
 import { copyMutants, membershipMutants } from "./membership.ts";
 import type { Mutant } from "./mutant.ts";
 import { namespaceMutants } from "./namespaces.ts";
@@ -25,6 +26,7 @@ export const allMutants: readonly Mutant[] = [
   ...abuseMutants,
   ...appMutants,
   ...commandMutants,
+  ...localApiMutants,
   ...consoleMutants,
   ...walMutants,
   ...discoveryMutants,

@@ -7,6 +7,7 @@ import { appMutants } from "./apps.ts";
 import { commandMutants } from "./commands.ts";
 import { consoleMutants } from "./console.ts";
 import { importMutants } from "./imports.ts";
+import { localApiMutants } from "./local-api.ts";
 import { addTestFile, mutantEnvironment, mutate } from "./mutate.ts";
 import { moveMutants, pkiMutants, renewalMutants } from "./pki.ts";
 import { startMutants } from "./start.ts";
@@ -95,6 +96,7 @@ const killers: readonly (readonly [mutant: string, file: string, test: string])[
   ["restore/forced-changes-lineage", "server/backup/force-fence", "the lineage continues"],
   ...appMutants.map(({ name, killedBy: [file, title] }) => [name, `tools/cli/app/${file}`, title] as const),
   ...commandMutants.map(({ name, killedBy: [file, title] }) => [name, `tools/cli/${file}`, title] as const),
+  ...localApiMutants.map(({ name, killedBy: [file, title] }) => [name, `tools/${file}`, title] as const),
   ...consoleMutants.map(({ name, killedBy: [file, title] }) => [name, `tools/console/${file}`, title] as const),
   ...importMutants.map(({ name, killedBy }) => [name, "tools/cli/client/import-records", killedBy] as const),
   ...startMutants.map(({ name, killedBy: [file, title] }) => [name, `server/lifecycle/${file}`, title] as const),

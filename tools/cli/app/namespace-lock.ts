@@ -1,9 +1,8 @@
 // Lets one command at a time change the applications of a namespace. Two would overwrite each other's pending files, and one
 // would deliver a password that the user was never given.
-import { type HeldLock, Mutex, openSession } from "../../../recipes/for-tools.ts";
+import { acquireWithin, type HeldLock, Mutex, openSession } from "../../../recipes/for-tools.ts";
 import type { Client } from "../../../sdk/index.ts";
 import { hasCode } from "../../diagnostics/client-errors.ts";
-import { acquireWithin } from "../client/acquire-within.ts";
 import { CommandError, exitStatus } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";
 

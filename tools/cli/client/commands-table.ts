@@ -17,6 +17,7 @@ export const commandSections: { readonly [title: string]: CommandTable<Command> 
     ["undo", () => import("../commands/undo.ts")],
   ]),
   "Coordination, services and configuration": new Map([
+    ["run", () => import("../commands/run.ts")],
     ["lock", () => import("../commands/lock.ts")],
     ["elect", () => import("../commands/elect.ts")],
     ["job", () => import("../commands/job.ts")],

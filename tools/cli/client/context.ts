@@ -115,7 +115,7 @@ export class CommandContext implements AsyncDisposable {
     endpoints: readonly string[],
     more: Pick<
       ClientOptions,
-      "loadBalancingPolicy" | "lazy" | "storeReplacedPolicy" | "followMembership" | "namespace"
+      "loadBalancingPolicy" | "lazy" | "storeReplacedPolicy" | "followMembership" | "namespace" | "session"
     > = {},
   ): Promise<Client> {
     this.#options ??= readClientOptions(this);

@@ -3,7 +3,7 @@
 
 /** Commands that act inside the namespace. Their clients apply it to every call. */
 const namespaced =
-  /^(get|put|del|txn|watch|lease|export|import|undo|lock|elect|job|queue|topic|make-mirror|check|top|history|explain|service|config|console|registry|app)\b/;
+  /^(get|put|del|txn|watch|lease|export|import|undo|run|lock|elect|job|queue|topic|make-mirror|check|top|history|explain|service|config|console|registry|app)\b/;
 /** Commands that act on the keys of all namespaces, or take absolute keys. They fail if a namespace is set. */
 const absolute = /^(compaction|snapshot save|quota|role (grant|revoke)-permission)\b/;
 /** Commands that only report on the whole cluster. They accept a namespace, and say that it does not limit them. */
@@ -25,6 +25,6 @@ export function scopeOf(command: string): Scope {
 
 /** Commands that overwrite and delete nothing. All others show the context, so that a new command does so by default. */
 const harmless =
-  /^(get|watch|export|lock|elect|top|history|explain|doctor|endpoint|console|registry|snapshot save|lease (grant|timetolive|keep-alive)|service register|config (render|exec))\b| (list|get|show|status|diff|history|export)$/;
+  /^(get|watch|export|run|lock|elect|top|history|explain|doctor|endpoint|console|registry|snapshot save|lease (grant|timetolive|keep-alive)|service register|config (render|exec))\b| (list|get|show|status|diff|history|export)$/;
 
 export const isDestructive = (command: string): boolean => !harmless.test(command);

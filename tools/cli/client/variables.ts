@@ -8,6 +8,8 @@ const clientVariables = [
   ...globalFlags.filter(({ name }) => name !== "help").map(({ name }) => variablesOf(name)[0]!),
   // A command may start an application, so it accepts the variables of applications too.
   "QUORATECTL_ADVERTISE_ADDRESS",
+  "QUORATECTL_API_TOKEN",
+  "QUORATECTL_API_URL",
   "QUORATECTL_ENCRYPTION_KEYS",
   "QUORATECTL_WATCH_KEY",
   "QUORATECTL_WATCH_RANGE_END",

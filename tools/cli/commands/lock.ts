@@ -2,9 +2,8 @@
 
 import { shellQuotePositional } from "../../../lib/text/shell-quote.ts";
 import { RangeRequest } from "../../../proto/gen/etcdserverpb/rpc.ts";
-import { type HeldLock, Mutex, openSession } from "../../../recipes/for-tools.ts";
+import { acquireWithin, type HeldLock, killAfterMsOf, Mutex, openSession } from "../../../recipes/for-tools.ts";
 import { rpcMethods } from "../../../sdk/for-recipes.ts";
-import { acquireWithin } from "../client/acquire-within.ts";
 import type { Command } from "../client/command.ts";
 import { badArguments, CommandError, exitStatus, SilentExit } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";
@@ -85,13 +84,12 @@ async function runHolding(
   if (stop.aborted) throw new CommandError("context canceled");
   // The lock is already lost, so do not start the command. Releasing the lock reports the loss.
   if (lock.signal.aborted) return 0;
-  // A session is lost a quarter of its TTL before the lease can expire, and the command must have ended by then.
-  const killAfterMs = lock.session.ttlMs / 5;
+  const killAfterMs = killAfterMsOf(lock.session.ttlMs);
   using signals = new SignalForwarder();
   const program = await Program.start(command, {
     environment: { ...programEnvironment(context), ETCD_LOCK_KEY: lock.key, ETCD_LOCK_REV: String(lock.token) },
     stopTimeoutMs: context.flags.durationMs("stop-timeout"),
-    orphanTimeoutMs: Math.ceil(killAfterMs),
+    orphanTimeoutMs: killAfterMs,
     leftovers: "await",
     warn: (text) => context.warn(text),
   });

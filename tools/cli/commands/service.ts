@@ -1,32 +1,38 @@
 // `service list|show|register`: queries the service registry and registers instances. The commands for operators are
 // in `service/manage.ts`.
 
-import { sleep } from "../../../lib/time/timers.ts";
 import {
   checkedService,
   describeAbsence,
   inspectLeasedInstances,
   type RegisterOptions,
-  type Registration,
   Registry,
 } from "../../../recipes/for-tools.ts";
-import type { Client } from "../../../sdk/index.ts";
-import { minSessionTtlMs } from "../../../sdk/internal/ttl.ts";
 import { checkServiceConfig } from "../../diagnostics/index.ts";
 import type { Command } from "../client/command.ts";
 import { badArguments, CommandError, SilentExit } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";
 import { aborted, onStop } from "../client/until-signal.ts";
-import { flag } from "../flag.ts";
 import type { Printable } from "../printers/printable.ts";
 import { createPrinter } from "../printers/printer.ts";
 import { escapeControls } from "../printers/report.ts";
 import { passEnvFlag, programEnvironment, rejectProgramFlags, stopTimeoutFlag } from "../process/environment.ts";
-import { Program } from "../process/program.ts";
 import { SignalForwarder } from "../process/signals.ts";
-import { advise, checked, instanceFlags, readInstance } from "../service/arguments.ts";
-import { checkFlags, readCheck } from "../service/checks.ts";
+import { Supervisor } from "../process/supervisor.ts";
+import { advise, checked, instanceFlags, instanceOf } from "../service/arguments.ts";
+import { checkFlags } from "../service/checks.ts";
 import { manageCommands, noCheckerWarning } from "../service/manage.ts";
+import {
+  deregister,
+  drainDelayFlag,
+  drainsFirst,
+  failed,
+  keepRegistered,
+  readRegistration,
+  registryFor,
+  reportStates,
+  ttlFlag,
+} from "../service/registration.ts";
 import { summarizeServices } from "../service/summary.ts";
 
 const list: Command = {
@@ -94,18 +100,7 @@ const register: Command = {
     "forwards the signal to all processes of the program. A second signal skips the delay. Exits with the status of the program. If " +
     "this command is killed, the program is terminated too.\n\nExample: quorate service register billing " +
     "--address 10.0.0.7:8443 --check-http http://127.0.0.1:8443/health -- python app.py",
-  flags: [
-    ...instanceFlags,
-    flag.duration("ttl", "Lease TTL; the instance expires if keepalives stop for this long", "15s"),
-    ...checkFlags,
-    flag.duration(
-      "drain-delay",
-      "Delay between deregistering and signaling the program, so that clients stop using it",
-      "1s",
-    ),
-    stopTimeoutFlag,
-    passEnvFlag,
-  ],
+  flags: [...instanceFlags, ttlFlag, ...checkFlags, drainDelayFlag, stopTimeoutFlag, passEnvFlag],
   async run(context) {
     const { args, dashAt, flags } = context;
     const hasProgram = dashAt !== undefined;
@@ -114,11 +109,11 @@ const register: Command = {
         "service register takes one name, and a program after --: run quorate service register NAME --address HOST:PORT -- PROGRAM",
       );
     }
-    if (hasProgram) return registerProgram(context, readRegistration(context));
+    if (hasProgram) return registerProgram(context, readRegistration(context, instanceOf(context, "register")));
     const unused = ["drain-delay", "stop-timeout"].find((name) => flags.isGiven(name));
     if (unused !== undefined) throw badArguments(`--${unused} requires a program after --`);
     if (!flags.isSet("check-command")) rejectProgramFlags(context, "a program after --, or --check-command");
-    return registerUntilInterrupted(context, readRegistration(context));
+    return registerUntilInterrupted(context, readRegistration(context, instanceOf(context, "register")));
   },
 };
 
@@ -134,96 +129,27 @@ async function registerUntilInterrupted(context: CommandContext, options: Regist
   const over = new AbortController();
   registration.once("close", () => over.abort());
   await aborted(stop.signal, over.signal);
-  await leave(context, registration);
+  await deregister(context, registration);
+  await registration.session?.close();
   if (!stop.signal.aborted) throw new CommandError(`${options.service} at ${registration.address} ${failed}`);
 }
 
 async function registerProgram(context: CommandContext, options: RegisterOptions): Promise<void> {
-  const { args, flags } = context;
   // Start the program even if the cluster is unreachable. It is registered once the cluster is available.
   const client = await context.connect(await context.endpoints(), { lazy: true, followMembership: true });
-  const drainMs = flags.durationMs("drain-delay");
-  using signals = new SignalForwarder();
-  const program = await Program.start(args.slice(1), {
-    environment: programEnvironment(context),
-    stopTimeoutMs: flags.durationMs("stop-timeout"),
-    leftovers: "stop",
-    // Ctrl-C would reach the program before the drain.
-    sharesTerminal: drainMs === 0,
+  const supervisor = new Supervisor({
+    command: context.args.slice(1),
+    stopTimeoutMs: context.flags.durationMs("stop-timeout"),
+    sharesTerminal: !drainsFirst(context),
     warn: (text) => context.warn(text),
   });
-  signals.forwardOthersTo(program);
-  const over = new AbortController();
-  // The instance is deregistered while the processes that the program left behind are being stopped.
-  void program.exited.then(() => over.abort());
-
-  const isOver = AbortSignal.any([over.signal, signals.stop]);
-  const registration = await registryFor(context, client)
-    .register({ ...options, signal: isOver })
-    .catch(async (error: unknown) => {
-      if (isOver.aborted) return undefined;
-      context.warn("registration failed; stopping the program");
-      program.stop();
-      await program.ended;
-      return advise(context, "readwrite", `${options.service}/`)(error);
-    });
-  if (registration !== undefined) {
-    context.warn(`${options.service} at ${registration.address} is registered`);
-    reportStates(context, registration);
-  }
-  await aborted(isOver);
-  if (!over.signal.aborted && registration !== undefined) {
-    const signal = AbortSignal.any([over.signal, signals.forceStop]);
-    await registration.drain({ signal }).catch((error: Error) => {
-      // The program's exit cancels the drain, and `leave` then reports whether the instance is gone.
-      if (!over.signal.aborted) context.warn(error.message);
-    });
-    await sleep(client.clock, drainMs, signal);
-  }
-  signals.forwardAllTo(program);
-  await program.exited;
-  if (registration !== undefined) await leave(context, registration);
-  const status = await program.ended;
+  using signals = new SignalForwarder();
+  await supervisor.apply(programEnvironment(context));
+  signals.forwardOthersTo(supervisor);
+  const registration = await keepRegistered(context, { client, options, program: supervisor, signals });
+  await registration?.session?.close();
+  const status = await supervisor.ended;
   if (status !== 0) throw new SilentExit(status);
-}
-
-const registryFor = ({ flags }: CommandContext, client: Client): Registry =>
-  new Registry(client, { session: { ttl: `${flags.durationMs("ttl")}ms` } });
-
-/** The SDK would report a shorter TTL only after the program has started. */
-const minTtlMs = minSessionTtlMs();
-
-/** Validates all registration flags before anything is started. */
-function readRegistration(context: CommandContext): RegisterOptions {
-  const instance = readInstance(context, "register");
-  const check = readCheck(context);
-  if (context.flags.durationMs("ttl") < minTtlMs)
-    throw badArguments(`invalid --ttl: expected at least ${minTtlMs / 1000}s`);
-  // The command runs until it is stopped, so it outlasts an outage of any length.
-  return { ...instance, ...(check === undefined ? {} : { check }), timeout: Number.POSITIVE_INFINITY };
-}
-
-const failed = "failed to register and will not be retried";
-
-function reportStates(context: CommandContext, registration: Registration): void {
-  const { service, address } = registration;
-  const report = (text: string): void => context.warn(escapeControls(`${service} at ${address} ${text}`));
-  registration.on("state", (state, previous) => {
-    if (state === "failed") report(failed);
-    else if (state === "replaced") report("was replaced by another registration with the same --id, until that ends");
-    else if (state === "unhealthy") report(`is unhealthy: ${textOf(registration.checkFailure)}`);
-    else if (state === "drained") report("is drained");
-    else if (state === "registered" && previous !== "suspended") report("is registered again");
-    else if (state === "suspended") report("is registered, but the cluster is unavailable");
-  });
-}
-
-const textOf = (failure: unknown): string =>
-  `health check failed: ${failure instanceof Error ? failure.message : failure}`;
-
-async function leave(context: CommandContext, registration: Registration): Promise<void> {
-  await registration.close().catch((error: Error) => context.warn(error.message));
-  await registration.session?.close();
 }
 
 export const commands: readonly Command[] = [list, show, register, ...manageCommands];

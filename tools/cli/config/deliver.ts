@@ -2,127 +2,73 @@
 
 import { existsSync } from "node:fs";
 import { isDeepStrictEqual } from "node:util";
-import {
-  alwaysRequired,
-  type Config,
-  ConfigError,
-  type ConfigSource,
-  type ConfigTree,
-  clusterSource,
-  type HealthCheck,
-  loadConfigWithBackoff,
-  releaseSource,
-  withoutSurvivor,
-} from "../../../recipes/for-tools.ts";
-import type { Client, Logger, StandardSchema } from "../../../sdk/index.ts";
+import { type Config, ConfigError, type ConfigTree } from "../../../recipes/for-tools.ts";
+import type { Client } from "../../../sdk/index.ts";
 import type { Command } from "../client/command.ts";
 import { badArguments, CommandError, exitStatus, SilentExit } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";
 import { readTextFile } from "../client/read-input.ts";
 import { aborted, onStop } from "../client/until-signal.ts";
 import { flag } from "../flag.ts";
-import { escapeControls } from "../printers/report.ts";
 import { passEnvFlag, programEnvironment, rejectProgramFlags, stopTimeoutFlag } from "../process/environment.ts";
 import { SignalForwarder } from "../process/signals.ts";
+import { Supervisor } from "../process/supervisor.ts";
 import { checkFlags, readCheck } from "../service/checks.ts";
-import { configCommand, keysFlag, readKeys, readLabels } from "./arguments.ts";
+import { configCommand, keysFlag, readKeys } from "./arguments.ts";
 import { overrideVariables, toVariables } from "./environment.ts";
 import { updateFile } from "./rendered-file.ts";
-import { Supervisor } from "./supervisor.ts";
+import {
+  afterStart,
+  cacheFileFlag,
+  type Delivery,
+  readSource,
+  reportFlags,
+  type SourceOptions,
+  sourceFlag,
+  subscribe,
+} from "./subscribe.ts";
 import { parseTemplate } from "./template.ts";
 
-const sourceFlag = flag.string(
-  "source",
-  "What <name> is: release (published by config publish), prefix (one key per value) or key (one document)",
-  "release",
-);
+const instanceFlags = [...reportFlags, ...checkFlags];
 
-const instanceFlags = [
-  flag.string("instance", "Instance ID in config status and --canary-instances; by default host-pid"),
-  flag.list("labels", "Labels for --canary-labels, as name=value"),
-  ...checkFlags,
-];
-
-interface Delivery {
-  /** The flag that makes the command apply later changes. Only then does it take part in rollouts. */
-  readonly watchFlag: "watch" | "restart";
-  readonly check: HealthCheck | undefined;
-  /** Read before signals are handled: the read is synchronous, and `--encryption-keys-file` may be a pipe that blocks. */
-  readonly encryptionKeys: readonly string[];
-  readonly cacheFile?: string;
-  /** Whether the program has values already. They may be newer than those of a member without a leader. */
-  readonly hasValues?: boolean;
-  readonly signal: AbortSignal;
-  /** Puts the values into effect, or throws to reject them. The error's message must not contain values. */
-  apply(values: ConfigTree): Promise<void>;
-}
-
-/** Validates the source flags, and returns a function that creates the source. */
-function readSource(
+/**
+ * Validates the source flags, connects and subscribes.
+ *
+ * @param watchFlag The flag that makes the command apply later changes. Only then does it take part in rollouts.
+ */
+async function connectAndSubscribe(
   context: CommandContext,
   name: string,
-  { watchFlag, check, encryptionKeys }: Delivery,
-): (client: Client) => ConfigSource {
+  watchFlag: "watch" | "restart",
+  {
+    check,
+    encryptionKeys,
+    ...delivery
+  }: Omit<Delivery, "source" | "isLongRunning"> & Pick<SourceOptions, "check" | "encryptionKeys">,
+): Promise<{ readonly config: Config<unknown>; readonly client: Client }> {
   const { flags } = context;
-  const [kind, report] = [flags.string("source"), flags.boolean(watchFlag)];
-  if (!["release", "prefix", "key"].includes(kind)) {
-    throw badArguments(`invalid --source: expected release, prefix or key, got ${kind}`);
-  }
+  const report = flags.boolean(watchFlag);
+  // A single render is a step of a script, which must fail rather than continue with older values.
+  const createSource = readSource(context, name, {
+    report,
+    check,
+    encryptionKeys,
+    allowEarlierRelease: report || watchFlag === "restart",
+  });
   const unused = instanceFlags.find((candidate) => flags.isSet(candidate.name));
-  if (unused !== undefined && !(report && kind === "release")) {
+  if (unused !== undefined && !(report && flags.string("source") === "release")) {
     throw badArguments(`--${unused.name} requires --${watchFlag} and --source release`);
   }
-  if (kind === "key") return (client) => clusterSource(client, { key: name });
-  if (kind === "prefix") return (client) => clusterSource(client, { prefix: name });
-  if (name.endsWith("/")) throw badArguments(`invalid configuration name ${name}: for plain keys, add --source prefix`);
-  const instance = flags.string("instance") || undefined;
-  const options = { report, instance, check, labels: readLabels(context, "labels"), encryptionKeys };
-  // A single render is a step of a script, which must fail rather than continue with older values.
-  const allowEarlierRelease = report || watchFlag === "restart";
-  return (client) => releaseSource(client, name, { ...options, allowEarlierRelease });
-}
-
-/** Applies the current values and then each change, until the result is closed. */
-async function subscribe(
-  context: CommandContext,
-  name: string,
-  delivery: Delivery,
-): Promise<{ readonly config: Config<unknown>; readonly client: Client }> {
-  const { watchFlag, cacheFile = "", signal } = delivery;
-  const createSource = readSource(context, name, delivery);
   // A long-running command outlasts an outage. Any other one fails fast, unless it has a cache.
-  const isLongRunning = context.flags.boolean(watchFlag);
   const client = await context.connect(await context.endpoints(), {
-    lazy: isLongRunning || cacheFile !== "",
+    lazy: report || Boolean(delivery.cacheFile),
     followMembership: true,
   });
-  const warn = (_: object, message: string): void => context.warn(escapeControls(message));
-  const logger: Logger = { debug() {}, info() {}, warn, error: warn };
-  const source = alwaysRequired(createSource(client));
-  let failure: unknown;
-  // Each retry reloads or restarts a program that works with the previous values, so retries are rare.
-  const backoff = { initialMs: 20_000, maxMs: 3_600_000 };
-  const config = await loadConfigWithBackoff(backoff, {
-    schema: anyValues,
-    sources: [delivery.hasValues ? withoutSurvivor(source) : source],
-    apply: (values) =>
-      delivery.apply(values as ConfigTree).catch((error: unknown) => {
-        failure = error;
-        throw new ConfigError("CONFIG_APPLY_FAILED", (error as Error).message, [], { cause: error });
-      }),
-    logger,
-    signal,
-    ...(cacheFile === "" ? {} : { lastGood: cacheFile }),
-    ...(isLongRunning ? {} : context.callOptions),
-  }).catch((error: unknown) => {
-    // The error of `apply` has the more specific exit status.
-    throw failure instanceof CommandError ? failure : error;
-  });
-  config.on("recovered", () => context.warn("the configuration is valid again"));
-  return { config, client };
+  return {
+    client,
+    config: await subscribe(context, { ...delivery, source: createSource(client), isLongRunning: report }),
+  };
 }
-
-const anyValues: StandardSchema = { "~standard": { version: 1, vendor: "quorate", validate: (value) => ({ value }) } };
 
 const render = configCommand({
   name: "config render",
@@ -176,7 +122,6 @@ const render = configCommand({
       context.warn((await pendingUpdate) ? `updated ${path}` : `${path} is up to date`);
     };
     const delivery = {
-      watchFlag: "watch",
       hasValues: existsSync(path),
       check: readCheck(context),
       encryptionKeys,
@@ -184,7 +129,7 @@ const render = configCommand({
       apply,
     } as const;
     try {
-      const { config } = await subscribe(context, name, delivery).catch((error: unknown) => {
+      const { config } = await connectAndSubscribe(context, name, "watch", delivery).catch((error: unknown) => {
         if (!stop.signal.aborted) throw error;
         throw flags.boolean("watch") ? new SilentExit(0) : new CommandError("interrupted");
       });
@@ -231,7 +176,7 @@ const exec = configCommand({
       "5s",
     ),
     stopTimeoutFlag,
-    flag.string("cache-file", "File that keeps the last values, to start from while the cluster is unavailable"),
+    cacheFileFlag,
     sourceFlag,
     keysFlag,
     passEnvFlag,
@@ -285,9 +230,8 @@ async function runProgram(
   const encryptionKeys = readKeys(context);
   using signals = new SignalForwarder();
   signals.forwardOthersTo(supervisor);
-  const { config, client } = await subscribe(context, name, {
-    watchFlag: "restart",
-    check: check && { ...check, run: (options) => supervisor.isStarting || check.run(options) },
+  const { config, client } = await connectAndSubscribe(context, name, "restart", {
+    check: check && afterStart(check, supervisor),
     encryptionKeys,
     cacheFile: flags.string("cache-file"),
     signal: signals.stop,

@@ -24,15 +24,18 @@ export const instanceFlags = [
   flag.string("metadata", "Instance metadata as JSON"),
 ];
 
+/** Returns the instance of a `service` command, whose argument is the service name. */
+export function instanceOf(context: CommandContext, command: "register" | "add-persistent"): RegisterOptions {
+  const [name] = context.args;
+  if (name !== undefined && context.flags.string("address") !== "") return readInstance(context, name);
+  throw badArguments(
+    `service ${command} requires a service name and an address: run quorate service ${command} NAME --address HOST:PORT`,
+  );
+}
+
 /** Validates the service name and {@link instanceFlags}. `weight` is set only if the flag is. */
-export function readInstance({ args, flags }: CommandContext, command: "register" | "add-persistent"): RegisterOptions {
-  const [name] = args;
+export function readInstance({ flags }: CommandContext, name: string): RegisterOptions {
   const address = flags.string("address");
-  if (name === undefined || address === "") {
-    throw badArguments(
-      `service ${command} requires a service name and an address: run quorate service ${command} NAME --address HOST:PORT`,
-    );
-  }
   const [id, zone] = [flags.string("id"), flags.string("zone")];
   return {
     service: checked(() => checkedService(name)),

@@ -1,4 +1,4 @@
-// The --check-* flags of `service register`, `service register` and `service add-persistent`.
+// The --check-* flags of `run`, `service register` and `service add-persistent`.
 
 import {
   checkedChecks,

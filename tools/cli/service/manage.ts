@@ -12,7 +12,7 @@ import type { Command } from "../client/command.ts";
 import { badArguments, CommandError } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";
 import { flag } from "../flag.ts";
-import { advise, checked, instanceFlags, readInstance, readWeight } from "./arguments.ts";
+import { advise, checked, instanceFlags, instanceOf, readWeight } from "./arguments.ts";
 import { probeFlags, readPersistentProbes } from "./checks.ts";
 
 export const noCheckerWarning = (services: readonly string[]): string =>
@@ -129,7 +129,7 @@ const addPersistent: Command = {
   ],
   async run(context) {
     context.expectAtMost(1, "service add-persistent takes one name");
-    const instance = readInstance(context, "add-persistent");
+    const instance = instanceOf(context, "add-persistent");
     const checks = readPersistentProbes(context.flags, instance.address);
     const registry = new Registry(await context.client());
     const timeout = context.flags.durationMs("command-timeout");

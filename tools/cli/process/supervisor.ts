@@ -1,24 +1,23 @@
-// Runs the program of `config exec`, and restarts it when its variables change.
+// Runs the program of `run`, `service register` or `config exec`, and restarts it when its variables change.
 import { isDeepStrictEqual } from "node:util";
 import { systemClock } from "../../../lib/time/system-clock.ts";
 import { waitAtMost } from "../../../lib/time/time-limit.ts";
 import type { Environment } from "../client/flag-values.ts";
-import { Program, terminationSignals } from "../process/program.ts";
+import { Program, type ProgramOptions, terminationSignals } from "./program.ts";
 
-export interface SupervisorOptions {
+export interface SupervisorOptions
+  extends Pick<ProgramOptions, "stopTimeoutMs" | "orphanTimeoutMs" | "sharesTerminal" | "warn"> {
   readonly command: readonly string[];
-  /** A restarted program that exits within this time has rejected its variables. */
-  readonly startPeriodMs: number;
-  /** Time between SIGTERM and SIGKILL. */
-  readonly stopTimeoutMs: number;
-  readonly warn: (message: string) => void;
+  /** A restarted program that exits within this time has rejected its variables. Default: 0. */
+  readonly startPeriodMs?: number;
 }
 
 /** Presents successive runs of a program as one. `ended` resolves at the first exit that is not part of a restart. */
 export class Supervisor {
   readonly #end = Promise.withResolvers<number>();
   readonly ended: Promise<number> = this.#end.promise;
-  readonly #options: SupervisorOptions;
+  readonly #exiting = new AbortController();
+  readonly #options: SupervisorOptions & { readonly startPeriodMs: number };
   #run: { readonly program: Program; readonly environment: Environment; readonly startedAtMs: number } | undefined;
   #isRestarting = false;
   /** Set once a termination signal was forwarded. No program is started after that. */
@@ -27,12 +26,17 @@ export class Supervisor {
   #hasEnded = false;
 
   constructor(options: SupervisorOptions) {
-    this.#options = options;
+    this.#options = { startPeriodMs: 0, ...options };
   }
 
   /** Aborts when a termination signal is forwarded. */
   get stopping(): AbortSignal {
     return this.#stopping.signal;
+  }
+
+  /** Aborts when the first process of the last run has exited. Those that it has left behind may still be stopping. */
+  get exiting(): AbortSignal {
+    return this.#exiting.signal;
   }
 
   /** Whether a program has been started. */
@@ -52,6 +56,13 @@ export class Supervisor {
       this.#stopping.abort();
     }
     this.#run?.program.forward(name);
+  }
+
+  /** Sends SIGTERM, and SIGKILL after `timeoutMs`, which is by default the stop timeout. */
+  stop(timeoutMs?: number): void {
+    this.#stopSignal ??= "SIGTERM";
+    this.#stopping.abort();
+    this.#run?.program.stop(timeoutMs);
   }
 
   /**
@@ -102,8 +113,7 @@ export class Supervisor {
   }
 
   async #start(environment: Environment): Promise<Program> {
-    const { command, stopTimeoutMs, warn } = this.#options;
-    const program = await Program.start(command, { environment, stopTimeoutMs, leftovers: "stop", warn });
+    const program = await Program.start(this.#options.command, { ...this.#options, environment, leftovers: "stop" });
     this.#run = { program, environment, startedAtMs: performance.now() };
     // A signal that arrived during the spawn went to the previous program.
     if (this.#stopSignal !== undefined) program.forward(this.#stopSignal);
@@ -111,8 +121,10 @@ export class Supervisor {
   }
 
   #endWith(program: Program): void {
+    const isLast = (): boolean => !this.#isRestarting && program === this.#run?.program;
+    void program.exited.then(() => isLast() && this.#exiting.abort());
     void program.ended.then((status) => {
-      if (this.#isRestarting || program !== this.#run?.program) return;
+      if (!isLast()) return;
       this.#hasEnded = true;
       this.#end.resolve(status);
     });

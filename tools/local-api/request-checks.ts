@@ -1,0 +1,68 @@
+// What every request must satisfy, and the reading of its query and body.
+import { hash, timingSafeEqual } from "node:crypto";
+import type { IncomingMessage } from "node:http";
+import type { z } from "zod";
+import { decodeFile } from "../../lib/text/decode.ts";
+import { parseLimitedJson } from "../../lib/text/json-fields.ts";
+import { InvalidArgumentError } from "../../sdk/index.ts";
+import { RequestError } from "./errors.ts";
+
+/** It is not `Authorization`, which a call by name passes on. */
+export const tokenHeader = "quorate-token";
+
+export const maxHeaderBytes = 64 * 1024;
+export const maxBodyBytes = 16 * 1024;
+export const maxRequests = 4096;
+
+/** Digests have the same length, which the comparison in constant time requires. */
+const digestOf = (text: string): Buffer => hash("sha256", text, "buffer");
+
+/** A segment `.` or `..` as `URL` recognizes it, or a backslash, which it takes for a slash. */
+const movingSegment = /\/(\.|%2e){1,2}(\/|$)|\\/i;
+
+/** Returns a function that throws unless a request may be served. */
+export function createRequestCheck(token: string): (request: IncomingMessage) => void {
+  const expected = digestOf(token);
+  return ({ headers, url = "" }) => {
+    if (headers.origin !== undefined || headers["sec-fetch-site"] !== undefined) {
+      const message =
+        "failed to serve the request: it has the header Origin or Sec-Fetch-Site, as a browser's requests do";
+      throw new RequestError(403, "PERMISSION_DENIED", message);
+    }
+    if (!timingSafeEqual(digestOf(String(headers[tokenHeader] ?? "")), expected)) {
+      const message =
+        "failed to serve the request: the token is missing or wrong; send QUORATECTL_API_TOKEN in the header Quorate-Token";
+      throw new RequestError(401, "UNAUTHENTICATED", message);
+    }
+    // A program may pass on a path from its own caller, which must not lead from one service to another route.
+    if (!url.startsWith("/") || url.includes("#") || movingSegment.test(url.split("?", 1)[0]!))
+      throw new InvalidArgumentError(
+        "invalid path: expected an absolute path without a backslash, #, or the segments . and ..",
+      );
+  };
+}
+
+/** @throws {InvalidArgumentError} It names the first field that does not match. */
+export function validate<T>(schema: z.ZodType<T>, value: unknown, subject: "query" | "body"): T {
+  const result = schema.safeParse(value);
+  if (result.success) return result.data;
+  const { path, message } = result.error.issues[0]!;
+  throw new InvalidArgumentError(`invalid ${path.join(".") || subject}: ${message.replace(/^Invalid \w+: /, "")}`);
+}
+
+/** Reads the body as JSON, whatever its content type: curl and Python's urllib declare a form by default. */
+export async function readJson(request: IncomingMessage): Promise<unknown> {
+  const chunks: Buffer[] = [];
+  let sizeBytes = 0;
+  for await (const chunk of request.iterator({ destroyOnReturn: false })) {
+    sizeBytes += chunk.length;
+    if (sizeBytes > maxBodyBytes)
+      throw new RequestError(413, "INVALID_ARGUMENT", `invalid body: it exceeds ${maxBodyBytes} bytes`);
+    chunks.push(chunk);
+  }
+  try {
+    return parseLimitedJson(decodeFile(Buffer.concat(chunks)));
+  } catch (error) {
+    throw new InvalidArgumentError(`invalid body: expected JSON: ${(error as Error).message}`);
+  }
+}

@@ -1,0 +1,132 @@
+// Finding a service, and calling it by name.
+import { hash } from "node:crypto";
+import type { IncomingMessage } from "node:http";
+import { pipeline } from "node:stream/promises";
+import { z } from "zod";
+import type { Clock } from "../../lib/time/clock.ts";
+import { waitAtMost } from "../../lib/time/time-limit.ts";
+import type { Resolver } from "../../recipes/for-tools.ts";
+import { InvalidArgumentError } from "../../sdk/index.ts";
+import { RequestError } from "./errors.ts";
+import { changeQuery, jsonLine, type Route, route } from "./route.ts";
+
+export const maxCallBytes = 1024 ** 3;
+
+const instanceSchema = z.object({
+  id: z.string(),
+  address: z.string().describe("host:port, host or unix:PATH"),
+  host: z.string(),
+  port: z.int().optional(),
+  ports: z.record(z.string(), z.int()).describe("Named ports"),
+  zone: z.string().optional(),
+  weight: z.number(),
+  metadata: z.unknown().optional(),
+});
+
+interface Listing {
+  readonly version: string;
+  readonly instances: readonly z.infer<typeof instanceSchema>[];
+}
+
+/** A resolver replaces its list on each change. */
+const listings = new WeakMap<Resolver["endpoints"], Listing>();
+
+/** The version depends only on the content, so it stays valid when the resolver is replaced. */
+const listingOf = ({ endpoints }: Resolver): Listing =>
+  listings.getOrInsertComputed(endpoints, () => {
+    const instances = endpoints.map(({ id, address, host, port, ports, zone, weight, metadata }) => {
+      return { id, address, host, port, ports: Object.fromEntries(ports), zone, weight, metadata };
+    });
+    return { version: hash("sha256", jsonLine(instances)).slice(0, 16), instances };
+  });
+
+async function untilChange(clock: Clock, resolver: Resolver, timeoutMs: number, signal: AbortSignal): Promise<void> {
+  const { promise, resolve } = Promise.withResolvers<unknown>();
+  // Each waiting request has its listeners.
+  resolver.setMaxListeners(0).on("change", resolve).on("close", resolve);
+  await waitAtMost(clock, promise, timeoutMs, signal);
+  resolver.off("change", resolve).off("close", resolve);
+  signal.throwIfAborted();
+}
+
+/** The headers of one connection (RFC 9110, section 7.6.1), and the API's own, which include the token. */
+const localHeader = /^(connection|keep-alive|te|trailer|transfer-encoding|upgrade|expect|host|proxy-.*|quorate-.*)$/;
+
+function endToEndHeaders({ headers }: IncomingMessage): (readonly [name: string, value: string | string[]])[] {
+  const named = headers.connection?.toLowerCase().split(/\s*,\s*/) ?? [];
+  return Object.entries(headers).flatMap(([name, value]) =>
+    value === undefined || localHeader.test(name) || named.includes(name) ? [] : [[name, value] as const],
+  );
+}
+
+const tooLarge = (): RequestError =>
+  new RequestError(413, "INVALID_ARGUMENT", `failed to call the service: the body exceeds ${maxCallBytes} bytes`);
+
+async function* limitedChunks(incoming: IncomingMessage): AsyncGenerator<Uint8Array> {
+  let sizeBytes = 0;
+  // The connection must outlive an upload that is cut short, so that it can carry the response.
+  for await (const chunk of incoming.iterator({ destroyOnReturn: false })) {
+    sizeBytes += chunk.length;
+    if (sizeBytes > maxCallBytes) throw tooLarge();
+    yield chunk;
+  }
+}
+
+function bodyOf(incoming: IncomingMessage): ReadableStream<Uint8Array> | undefined {
+  const { "content-length": length, "transfer-encoding": encoding } = incoming.headers;
+  if (Number(length) > maxCallBytes) throw tooLarge();
+  return (length ?? encoding) === undefined ? undefined : ReadableStream.from(limitedChunks(incoming));
+}
+
+function idempotenceOf({ headers: { "quorate-idempotent": text } }: IncomingMessage): boolean | undefined {
+  if (text === undefined || text === "true" || text === "false") return text && text === "true";
+  throw new InvalidArgumentError("invalid header Quorate-Idempotent: expected true or false");
+}
+
+export const serviceRoutes: readonly Route[] = [
+  route({
+    id: "findService",
+    method: "GET",
+    path: "/v1/service/:name{.+}",
+    description:
+      "Lists the healthy instances of a service. During an outage of the cluster, the last list is returned.",
+    query: changeQuery,
+    response: z.object({
+      version: z.string(),
+      instances: z.array(instanceSchema),
+      staleMs: z.int().describe("The time since the list was last known to be current"),
+    }),
+    async handle({ client: { clock }, services, params, query: { after, wait }, signal }) {
+      for (const endMs = clock.nowMs() + wait; ;) {
+        const resolver = await services.resolve(params["name"]!, signal);
+        const listing = listingOf(resolver);
+        if (listing.version !== after || clock.nowMs() >= endMs)
+          return { ...listing, staleMs: Math.round(resolver.staleForMs()) };
+        await untilChange(clock, resolver, endMs - clock.nowMs(), signal);
+      }
+    },
+  }),
+  route({
+    id: "call",
+    method: "ALL",
+    path: "/v1/call/:name/*",
+    description:
+      "Passes the request to an instance of the service, with load balancing and safe retries, and returns its response. Write a slash " +
+      "in the name as %2F. The header Quorate-Idempotent, true or false, overrides whether the request may be executed twice.",
+    async handle({ services, params, signal, incoming, outgoing }) {
+      const message = await services.forward(params["name"]!, {
+        method: incoming.method!,
+        target: incoming.url!.replace(/^(\/[^/?]*){3}\/?/, "/"),
+        headers: Object.fromEntries(endToEndHeaders(incoming).map(([name, value]) => [name, String(value)])),
+        body: bodyOf(incoming),
+        idempotent: idempotenceOf(incoming),
+        signal,
+      });
+      outgoing.writeHead(message.statusCode!, Object.fromEntries(endToEndHeaders(message)));
+      // The headers of an event stream would otherwise wait for its first event.
+      if (message.readableLength === 0) outgoing.flushHeaders();
+      await pipeline(message, outgoing);
+      return undefined;
+    },
+  }),
+];
