@@ -26,11 +26,11 @@ export {
 } from "./config/yaml.ts";
 export { reasonOf } from "./errors.ts";
 export * from "./index.ts";
+export { type CallGraph, readCallGraph, readCallsOf, type ServiceCall } from "./inspect/call-graph.ts";
 export { readServices } from "./inspect/candidate-service.ts";
 export { findForeignKey } from "./inspect/config-name.ts";
 export {
   findServiceReports,
-  type ReportSelection,
   readServiceReports,
   type ServiceReports,
 } from "./inspect/config-reports.ts";
@@ -52,6 +52,7 @@ export { type QueueClaim, type QueueState, readQueueState } from "./inspect/queu
 export { describeRecipe, matchRecord, type RecipeRef, type RecordMatch } from "./inspect/record-match.ts";
 export { type RecipeKind, recipes as recipeTable, type Tie } from "./inspect/record-table.ts";
 export { isOwnerFailing, shardStatusOf } from "./inspect/shard-status.ts";
+export type { ReportSelection } from "./inspect/state-scan.ts";
 export { confirmRecipe, countRecords, identifyRecord } from "./inspect/stored-records.ts";
 export { isAllowed } from "./internal/denied-lease.ts";
 export { readLeases } from "./internal/read-leases.ts";

@@ -4,6 +4,7 @@
 //   <service>/.registry/heartbeats/<id>/<check>   the status of a TTL check; on a lease with that TTL
 //   <service>/.registry/checkers/<lease ID>       the election of the service's health checker
 //   <service>/.registry/config/<random ID>        a process that does not follow its configuration; on its session
+//   <service>/.registry/calls/<random ID>         the services that a process has resolved; on its session
 //
 // Go's resolver takes every JSON object under `<service>/` for an endpoint, even one without an address, and skips other
 // values. Each value here is therefore an array, `["quorate.registry/1", {...}]`. The keys are nested, so that resolvers

@@ -37,6 +37,7 @@ import {
   sharedKey,
 } from "../records/endpoint-record.ts";
 import { failureOutput, outputIntervalMs, statusKey } from "../records/state-record.ts";
+import { callReporterOf } from "./call-reporter.ts";
 import { type HealthCheck, HealthProbe } from "./health-probe.ts";
 import { addOwnService } from "./own-services.ts";
 import { calledPorts, guardPorts } from "./port-guard.ts";
@@ -140,6 +141,7 @@ export class Registration
   /** @internal A random UUID that distinguishes this registration from others with the same instance ID. */
   readonly registrationId: string;
   readonly #client: Client;
+  readonly #sessions: Sessions;
   readonly #warn: Warn;
   /** The part of the key after the service name, without the per-process suffix. */
   readonly #place: string;
@@ -172,6 +174,7 @@ export class Registration
   constructor(client: Client, sessions: Sessions, options: RegisterOptions) {
     super();
     this.#client = client;
+    this.#sessions = sessions;
     this.#warn = warnFor(client, "QuorateRegistryWarning", this);
     this.registrationId = randomUuid(client.random);
     this.service = checkedService(options.service);
@@ -333,9 +336,11 @@ export class Registration
     this.#probe?.close();
     this.#finish("closed", undefined);
     await this.#remove(options, async (signal) => {
-      await Promise.all([this.#reconciler.close(signal), this.#statusKey.close(signal)]).finally(() =>
-        this.#client.work.registrations.delete(this),
-      );
+      await Promise.all([
+        this.#reconciler.close(signal),
+        this.#statusKey.close(signal),
+        callReporterOf(this.#client).onClosed(this, signal),
+      ]).finally(() => this.#client.work.registrations.delete(this));
     });
   }
 
@@ -362,6 +367,7 @@ export class Registration
       this.#isStarted = true;
       if (this.#end !== undefined) return;
       this.#client.work.registrations.add(this);
+      callReporterOf(this.#client).onRegistered(this, this.#sessions);
       // Listing the network interfaces is slow, so it does not delay the write.
       this.#addressMonitor = monitorAddress(this.#client.clock, this.service, this.address, this.#warn);
     } catch (error) {
@@ -530,6 +536,7 @@ export class Registration
     if (state === "failed") {
       this.#probe?.close();
       void this.#statusKey.close();
+      void callReporterOf(this.#client).onClosed(this);
       this.#client.work.registrations.delete(this);
     }
     if (registrationChannel.hasSubscribers) {

@@ -126,7 +126,7 @@ const toRange = ({ keyBytes, rangeEndBytes }: RolePermission): KeyRange =>
 const rangeOf = (permission: RolePermission): KeyRange => ranges.getOrInsertComputed(permission, toRange);
 
 /** Whether `held` allows everything that `wanted` does. */
-function allows(held: readonly RolePermission[], wanted: RolePermission): boolean {
+export function allows(held: readonly RolePermission[], wanted: RolePermission): boolean {
   const accesses = wanted.type === "readwrite" ? ["read", "write"] : [wanted.type];
   return accesses.every((access) => {
     const granted = held.filter(({ type }) => type === access || type === "readwrite").map(rangeOf);
@@ -134,7 +134,7 @@ function allows(held: readonly RolePermission[], wanted: RolePermission): boolea
   });
 }
 
-function overlap(a: RolePermission, b: RolePermission): boolean {
+export function overlap(a: RolePermission, b: RolePermission): boolean {
   const [first, second] = [rangeOf(a), rangeOf(b)];
   return rangeIncludes(first, startOf(second)) || rangeIncludes(second, startOf(first));
 }

@@ -6,6 +6,7 @@ import { ignoreCodes } from "../../diagnostics/client-errors.ts";
 import { CommandError } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";
 import { type FileRequest, lacksCertificate } from "./credentials-file.ts";
+import { warnOfLostCalls } from "./lost-calls.ts";
 import { otherRolesOf } from "./other-roles.ts";
 import { hasPendingFile } from "./pending-file.ts";
 import {
@@ -65,7 +66,7 @@ export interface Plan {
   readonly undeclared: readonly string[];
   /** The effects that need confirmation. */
   readonly risks: readonly string[];
-  /** The likely slips in the declarations. */
+  /** The likely slips in the declarations, and the services that running instances lose. */
   readonly warnings: readonly string[];
   readonly prunes: boolean;
 }
@@ -194,6 +195,8 @@ export async function makePlan(
     .filter((user) => user.startsWith(scope.namespace))
     .filter((user) => (stored.get(user) ?? scope).namespace === scope.namespace);
   const warnings = declared.flatMap(({ name, declaration }) => slipsOf(scope, name, declaration.uses));
+  for (const { wanted, before } of changes)
+    warnings.push(...(await warnOfLostCalls(client, stored.get(wanted.user) ?? scope, wanted, before)));
   return { changes, deletions, undeclared, risks, warnings, prunes };
 }
 

@@ -20,6 +20,7 @@ import { passEnvFlag, programEnvironment, rejectProgramFlags, stopTimeoutFlag } 
 import { SignalForwarder } from "../process/signals.ts";
 import { Supervisor } from "../process/supervisor.ts";
 import { advise, checked, instanceFlags, instanceOf } from "../service/arguments.ts";
+import { describeCallers, findCallers } from "../service/callers.ts";
 import { checkFlags } from "../service/checks.ts";
 import { manageCommands, noCheckerWarning } from "../service/manage.ts";
 import {
@@ -59,7 +60,7 @@ const list: Command = {
 const show: Command = {
   name: "service show",
   usage: "<name>",
-  summary: "Shows the instances of a service and their health",
+  summary: "Shows the instances of a service, their health, and its callers",
   details: "Prints a table on a terminal and JSON otherwise; -w simple prints only the addresses that receive traffic.",
   async run(context) {
     const [name] = context.args;
@@ -73,22 +74,28 @@ const show: Command = {
     );
     for (const { text } of await checkServiceConfig(client, service, context.callOptions))
       context.warn(escapeControls(text));
+    const callers =
+      formatOf(context) === "simple" ? undefined : await findCallers(client, service, context.callOptions);
+    const callerLines = callers === undefined ? [] : describeCallers(callers).map(escapeControls);
     if (instances.length === 0) {
-      throw new CommandError(
-        `service ${describeAbsence(client, service)}: run quorate service list to see all services`,
-      );
+      const absence = `service ${describeAbsence(client, service)}: run quorate service list to see all services`;
+      throw new CommandError([absence, ...callerLines].join("\n"));
     }
-    await print(context, { kind: "service-show", name, instances });
+    await print(context, { kind: "service-show", name, instances, callers });
+    if (formatOf(context) === "table") await context.out.write(`${callerLines.join("\n")}\n`);
     if (instances.some(({ isCheckerMissing }) => isCheckerMissing)) context.warn(noCheckerWarning([name]));
   },
 };
 
 /** Without --write-out, prints a table on a terminal and JSON otherwise. */
+function formatOf({ flags, format, io }: CommandContext): string {
+  if (flags.isSet("write-out")) return format;
+  return (io.output as Partial<NodeJS.WriteStream>).isTTY === true ? "table" : "json";
+}
+
 async function print(context: CommandContext, result: Printable): Promise<void> {
   if (context.flags.isSet("write-out")) return context.print(result);
-  const isTerminal = (context.io.output as Partial<NodeJS.WriteStream>).isTTY === true;
-  const printer = await createPrinter(isTerminal ? "table" : "json", false);
-  await context.out.write(printer.print(result));
+  await context.out.write((await createPrinter(formatOf(context), false)).print(result));
 }
 
 const register: Command = {

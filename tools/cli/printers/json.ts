@@ -185,9 +185,10 @@ export const jsonViews: Views = {
     ),
   "role-list": ({ response }) => line(withHeader(response, { roles: response.roles })),
   "service-list": ({ services }) => line(services.map((service) => ({ ...service }))),
-  "service-show": ({ name, instances }) =>
+  "service-show": ({ name, instances, callers }) =>
     line({
       name,
+      callers: callers && { known: callers.known.map((caller) => ({ ...caller })), unseen: callers.unseen },
       instances: instances.map((instance) => ({
         key: instance.key,
         id: instance.id,

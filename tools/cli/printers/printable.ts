@@ -4,6 +4,7 @@ import type { LeasedInstance } from "../../../recipes/for-tools.ts";
 import type { RpcMethod, wire } from "../../../sdk/for-recipes.ts";
 import type { keyValueHashOf, statusOf } from "../../../server/backup/bbolt/hashes.ts";
 import type { Explanation, Finding } from "../../diagnostics/index.ts";
+import type { Callers } from "../service/callers.ts";
 import type { ServiceSummary } from "../service/summary.ts";
 
 /** A response that contains only a header. */
@@ -57,7 +58,12 @@ export type Printable =
   | { readonly kind: "role-get"; readonly response: wire.AuthRoleGetResponse; readonly role: string }
   | { readonly kind: "role-list"; readonly response: wire.AuthRoleListResponse }
   | { readonly kind: "service-list"; readonly services: readonly ServiceSummary[] }
-  | { readonly kind: "service-show"; readonly name: string; readonly instances: readonly LeasedInstance[] }
+  | {
+      readonly kind: "service-show";
+      readonly name: string;
+      readonly instances: readonly LeasedInstance[];
+      readonly callers: Callers | undefined;
+    }
   | { readonly kind: "findings"; readonly findings: readonly Finding[] }
   | { readonly kind: "explanation"; readonly explanation: Explanation }
   | {

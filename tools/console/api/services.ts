@@ -10,6 +10,7 @@ import type { Client } from "../../../sdk/index.ts";
 import { ApiError } from "../http/api-error.ts";
 import type { RequestContext, Route } from "../http/routes.ts";
 import { validate } from "../http/validate.ts";
+import { findCalls } from "../live/call-graph.ts";
 import type { ChangeSet } from "../live/change-set.ts";
 import { findConfigProblems } from "../live/config-problems.ts";
 import {
@@ -93,6 +94,7 @@ export const serviceRoutes: readonly Route[] = [
       return { findings: translateAll(findings, language), ...(isPartial && { isPartial }) };
     },
   },
+  { method: "GET", path: "/calls", read: (context) => findCalls(context, context.query.get("service") ?? undefined) },
   drainRoute("/instances/drain", "drain"),
   drainRoute("/instances/resume", "resume"),
 ];

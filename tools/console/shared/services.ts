@@ -155,3 +155,16 @@ export const listUpdateIntervalMs = 5_000;
  */
 export const serviceUpdateIntervalMs = (update: ServiceUpdate | undefined): number =>
   Math.max(3_000, update === undefined ? 0 : (update.instances.length + update.omitted) * 20);
+
+/** Which services have resolved which. */
+export interface CallGraphResponse {
+  readonly calls: readonly { readonly caller: string; readonly callee: string; readonly processes: number }[];
+  /** The callees that are known to have no instance which receives traffic. */
+  readonly unavailable: readonly string[];
+  /** The callers whose calls are not all reported. */
+  readonly truncatedCallers: readonly string[];
+  /** True if there are more services or calls than were read. */
+  readonly isTruncated: boolean;
+  /** True if the user cannot read all services. */
+  readonly isPartial: boolean;
+}

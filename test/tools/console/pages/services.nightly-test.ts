@@ -213,3 +213,28 @@ test("labels the instance counts of versions and zones", async () => {
   await page.setViewportSize({ width: 390, height: 800 });
   assert(await page.evaluate("document.documentElement.scrollWidth <= innerWidth"));
 });
+
+test("draws the calls between services, and marks a caller whose callee has no instance", async () => {
+  await using member = await startTestServer();
+  await using server = await startConsole({ endpoints: member.endpoint });
+  await using clients = new AsyncDisposableStack();
+  const calls = { web: ["cart", "billing", markup], cart: ["billing", "mail"], billing: ["cart"], [markup]: [] };
+  for (const [service, callees] of Object.entries(calls)) {
+    const registry = new Registry(clients.use(await connect(member.clientOptions)));
+    await registry.register({ service, address: "a:1" });
+    for (const callee of callees) await registry.resolve(callee);
+  }
+  await member.advance("11s");
+  await using browserPage = await openPage(`${server.url}services`);
+  const { page } = browserPage;
+  await page.getByText("mail has no healthy instance, but is called by cart.").waitFor();
+  assert.equal(await page.locator(".call-graph .edge").count(), 6);
+  assert.deepEqual(await page.locator(".call-graph .warning text").allTextContents(), ["⚠ cart"]);
+  assert.notEqual(await page.title(), "run");
+  await expectAccessible(page);
+  if (process.env["SHOT"]) await page.screenshot({ path: process.env["SHOT"], fullPage: true });
+  await page.locator(".call-graph .problem rect").click({ position: { x: 10, y: 10 } });
+  await page.getByRole("heading", { name: "mail" }).waitFor();
+  await page.getByText("Callers are not shown if they are not registered").waitFor();
+  assert.equal(await page.locator(".call-graph .edge").count(), 1);
+});

@@ -17,6 +17,7 @@ import { MoreBadge } from "../../ui/more-badge.tsx";
 import { type Level, Notice, PartialNotice, Progress } from "../../ui/notice.tsx";
 import { Badge, Breadcrumb, Page, Section, Stat, Stats } from "../../ui/page.tsx";
 import { TruncatedText } from "../../ui/truncated-text.tsx";
+import { CallGraph } from "./call-graph.tsx";
 import { ConfigProblems } from "./config-problems.tsx";
 import { Departures } from "./departures.tsx";
 import { DrainDialog } from "./drain-dialog.tsx";
@@ -176,6 +177,7 @@ export function ServicePage({ name }: { readonly name: string }): JSX.Element {
           {update.omitted > 0 && <PartialNotice>{t.omitted(count(update.omitted))}</PartialNotice>}
         </Section>
       )}
+      {update !== undefined && <CallGraph service={name} />}
       {update !== undefined && <Departures update={update} atMs={atMs} />}
       <Explained title={t.history} kind="service" name={name} except={shownLive} />
       {leaving !== undefined && (

@@ -15,6 +15,7 @@ import { Notice, PartialNotice, Progress } from "../../ui/notice.tsx";
 import { Badge, Page } from "../../ui/page.tsx";
 import { matcherOf, SearchField } from "../../ui/search-field.tsx";
 import { NameLink } from "../../ui/truncated-text.tsx";
+import { CallGraph } from "./call-graph.tsx";
 import { ConfigProblems } from "./config-problems.tsx";
 import { ServicePage } from "./service-page.tsx";
 import { Shares } from "./shares.tsx";
@@ -163,6 +164,7 @@ function ServiceList(): JSX.Element {
         </div>
       )}
       {(state?.omitted ?? 0) > 0 && <PartialNotice>{t.omitted(count(state!.omitted))}</PartialNotice>}
+      {all.length > 0 && search === "" && <CallGraph />}
     </Page>
   );
 }
