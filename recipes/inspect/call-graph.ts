@@ -34,15 +34,17 @@ export async function readCallGraph(client: Client, startsWith: string, options:
   return { ...callsOf(services), available, isTruncated };
 }
 
-/** Returns the calls of one service. `servicePrefix` is relative to the client's namespace. */
+/** Returns the calls of some services. `servicePrefix` is relative to the client's namespace. */
 export async function readCallsOf(
   client: Client,
   servicePrefix: string,
-  name: string,
-  options: CallOptions,
+  names: readonly string[],
 ): Promise<ReportedCalls> {
-  const reports = await readReports(client, kind, callReportPrefix({ servicePrefix }, name), options);
-  return callsOf([{ ...reports, name }]);
+  const read = async (name: string) => ({
+    ...(await readReports(client, kind, callReportPrefix({ servicePrefix }, name), {})),
+    name,
+  });
+  return callsOf(await Promise.all([...new Set(names)].map(read)));
 }
 
 function callsOf(services: readonly Reports<CallReport>[]): ReportedCalls {

@@ -57,7 +57,10 @@ export class HeldLocks {
       const loss = await untilEnd(lock, response.closed, events.ending);
       response.end(loss);
       if (loss !== undefined) await this.#untilUnused(lock, loss, events.releaseRequest.promise);
-    }).finally(() => this.#holds.delete(id));
+    })
+      // `runOwning` only warns of a release that the cluster has not confirmed.
+      .then(() => lock.release())
+      .finally(() => this.#holds.delete(id));
     this.#holds.set(id, { ...events, released });
     return released;
   }

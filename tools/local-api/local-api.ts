@@ -10,9 +10,19 @@ import { joinHostPort } from "../../lib/net/host-port.ts";
 import { nextTurn } from "../../lib/time/timers.ts";
 import { Registry, ServiceForwarder } from "../../recipes/for-tools.ts";
 import { type Client, QuorateError } from "../../sdk/index.ts";
+import { endAfterUpload } from "./end-response.ts";
 import { errorBody, errorHeader, RequestError, statusOf } from "./errors.ts";
 import { HeldLocks, type LockHolder } from "./held-locks.ts";
-import { createRequestCheck, maxHeaderBytes, maxRequests, readJson, validate } from "./request-checks.ts";
+import {
+  createRequestCheck,
+  hasBody,
+  maxAwaitedServices,
+  maxHeaderBytes,
+  maxRequests,
+  parseBody,
+  readBody,
+  validate,
+} from "./request-checks.ts";
 import { type Backend, jsonLine, type Route } from "./route.ts";
 import { routes } from "./routes.ts";
 import type { SettingsFeed } from "./settings-feed.ts";
@@ -43,8 +53,15 @@ export class LocalApi implements AsyncDisposable {
   #openRequests = 0;
 
   private constructor({ client, token, holder, settings, warn }: LocalApiOptions) {
-    const services = new ServiceForwarder(new Registry(client));
-    this.#backend = { client, locks: new HeldLocks(client.clock, holder, warn), services, settings };
+    // A request whose resolver is evicted takes another, so the awaited ones alone must never fill the cache.
+    const services = new ServiceForwarder(new Registry(client), 2 * maxAwaitedServices);
+    this.#backend = {
+      client,
+      locks: new HeldLocks(client.clock, holder, warn),
+      services,
+      awaitedServices: new Map(),
+      settings,
+    };
     this.#warn = warn;
     const checkRequest = createRequestCheck(token);
     const app = new Hono<Env>();
@@ -63,7 +80,9 @@ export class LocalApi implements AsyncDisposable {
         checkRequest(incoming);
         void dispatch(incoming, outgoing);
       } catch (error) {
-        this.#respondWithError({ incoming, outgoing }, error as Error);
+        // A process without the token must not keep one of the limited connections.
+        outgoing.shouldKeepAlive = false;
+        outgoing.end(startError(outgoing, error as QuorateError));
       }
     };
     // The instance limits an upload that stalls. Closing an idle connection would race with the client's next request.
@@ -104,27 +123,29 @@ export class LocalApi implements AsyncDisposable {
     this.#openRequests++;
     try {
       const query = route.query && validate(route.query, c.req.query(), "query");
-      const body = route.body && validate(route.body, await readJson(incoming), "body");
+      // An unread body would pause the connection, and hide that it has closed.
+      const bytes = route.method !== "ALL" && hasBody(incoming) ? await readBody(incoming) : Buffer.of();
+      const body = route.body && validate(route.body, parseBody(bytes), "body");
       const request = { params: c.req.param(), query, body, signal: closing.signal, incoming, outgoing };
       const result = await route.handle({ ...this.#backend, ...request });
-      return result === undefined ? RESPONSE_ALREADY_SENT : send(outgoing, 200, result);
+      if (result !== undefined) outgoing.end(startJson(outgoing, 200, result));
+      return RESPONSE_ALREADY_SENT;
     } finally {
       this.#openRequests--;
       outgoing.off("close", onClose);
     }
   }
 
-  #respondWithError({ incoming, outgoing }: HttpBindings, thrown: Error): Response {
+  async #respondWithError({ incoming, outgoing }: HttpBindings, thrown: Error): Promise<Response> {
     // Only a broken connection tells the program that a response is incomplete.
     if (outgoing.headersSent || incoming.socket.destroyed) {
       outgoing.destroy();
       return RESPONSE_ALREADY_SENT;
     }
     const error = thrown instanceof QuorateError ? thrown : this.#unexpected(thrown);
-    // A process without the token must not keep one of the limited connections.
-    if (statusOf(error) === 401) outgoing.shouldKeepAlive = false;
-    outgoing.setHeader(errorHeader, error.code);
-    return send(outgoing, statusOf(error), errorBody(error));
+    outgoing.write(startError(outgoing, error));
+    await endAfterUpload(this.#backend.client.clock, incoming, outgoing);
+    return RESPONSE_ALREADY_SENT;
   }
 
   #unexpected(error: Error): QuorateError {
@@ -149,12 +170,15 @@ function respondToMalformed(cause: unknown): Response {
   return Response.json(errorBody(error), { status: 400, headers: { [errorHeader]: error.code } });
 }
 
-/** Writes directly, because creating a `Response` takes longer than most of these requests. */
-function send(outgoing: ServerResponse, status: number, body: object): Response {
-  outgoing.statusCode = status;
-  outgoing.setHeader("content-type", "application/json").end(jsonLine(body));
-  return RESPONSE_ALREADY_SENT;
+/** Sets the status and headers, and returns the body. Creating a `Response` would take longer than most of these requests. */
+function startJson(outgoing: ServerResponse, status: number, value: object): Buffer {
+  const body = Buffer.from(jsonLine(value));
+  outgoing.writeHead(status, { "content-type": "application/json", "content-length": body.length });
+  return body;
 }
+
+const startError = (outgoing: ServerResponse, error: QuorateError): Buffer =>
+  startJson(outgoing.setHeader(errorHeader, error.code), statusOf(error), errorBody(error));
 
 /** A process that was killed leaves its socket behind. */
 async function removeAbandonedSocket(path: string): Promise<void> {

@@ -1,7 +1,7 @@
 // The OpenAPI 3.1 document of the routes.
 import { z } from "zod";
 import { errorHeader, errorSchema } from "./errors.ts";
-import { maxBodyBytes, maxHeaderBytes, maxRequests, tokenHeader } from "./request-checks.ts";
+import { maxAwaitedServices, maxBodyBytes, maxHeaderBytes, maxRequests, tokenHeader } from "./request-checks.ts";
 import type { Route } from "./route.ts";
 import { maxCallBytes } from "./service-routes.ts";
 
@@ -10,7 +10,7 @@ const forwardedMethods = ["get", "head", "post", "put", "patch", "delete", "opti
 const description =
   "Served by `quorate run` at the URL in QUORATECTL_API_URL. " +
   `A request has at most ${maxHeaderBytes} bytes of headers, and ${maxBodyBytes} bytes of body, or ${maxCallBytes} in a call by name. ` +
-  `At most ${maxRequests} requests are open at once, including those of held locks.`;
+  `At most ${maxRequests} requests are open at once, including those of held locks, and they wait for at most ${maxAwaitedServices} services.`;
 
 export function describeRoutes(routes: readonly Route[]): object {
   const paths: { [path: string]: { [method: string]: object } } = {};

@@ -13,6 +13,7 @@ export const tokenHeader = "quorate-token";
 export const maxHeaderBytes = 64 * 1024;
 export const maxBodyBytes = 16 * 1024;
 export const maxRequests = 4096;
+export const maxAwaitedServices = 512;
 
 /** Digests have the same length, which the comparison in constant time requires. */
 const digestOf = (text: string): Buffer => hash("sha256", text, "buffer");
@@ -50,8 +51,10 @@ export function validate<T>(schema: z.ZodType<T>, value: unknown, subject: "quer
   throw new InvalidArgumentError(`invalid ${path.join(".") || subject}: ${message.replace(/^Invalid \w+: /, "")}`);
 }
 
-/** Reads the body as JSON, whatever its content type: curl and Python's urllib declare a form by default. */
-export async function readJson(request: IncomingMessage): Promise<unknown> {
+export const hasBody = ({ headers }: IncomingMessage): boolean =>
+  (headers["content-length"] ?? headers["transfer-encoding"]) !== undefined;
+
+export async function readBody(request: IncomingMessage): Promise<Buffer> {
   const chunks: Buffer[] = [];
   let sizeBytes = 0;
   for await (const chunk of request.iterator({ destroyOnReturn: false })) {
@@ -60,8 +63,13 @@ export async function readJson(request: IncomingMessage): Promise<unknown> {
       throw new RequestError(413, "INVALID_ARGUMENT", `invalid body: it exceeds ${maxBodyBytes} bytes`);
     chunks.push(chunk);
   }
+  return Buffer.concat(chunks);
+}
+
+/** The content type is ignored, because curl and Python's urllib declare a form by default. */
+export function parseBody(body: Buffer): unknown {
   try {
-    return parseLimitedJson(decodeFile(Buffer.concat(chunks)));
+    return parseLimitedJson(decodeFile(body));
   } catch (error) {
     throw new InvalidArgumentError(`invalid body: expected JSON: ${(error as Error).message}`);
   }

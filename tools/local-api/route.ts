@@ -12,6 +12,8 @@ export interface Backend {
   readonly client: Client;
   readonly locks: HeldLocks;
   readonly services: ServiceForwarder;
+  /** The number of requests that wait for a change of each service. */
+  readonly awaitedServices: Map<string, number>;
   /** Undefined without --config. */
   readonly settings: SettingsFeed | undefined;
 }

@@ -3,12 +3,13 @@ import { hash } from "node:crypto";
 import type { IncomingMessage } from "node:http";
 import { pipeline } from "node:stream/promises";
 import { z } from "zod";
-import type { Clock } from "../../lib/time/clock.ts";
 import { waitAtMost } from "../../lib/time/time-limit.ts";
 import type { Resolver } from "../../recipes/for-tools.ts";
 import { InvalidArgumentError } from "../../sdk/index.ts";
+import { endAfterUpload } from "./end-response.ts";
 import { RequestError } from "./errors.ts";
-import { changeQuery, jsonLine, type Route, route } from "./route.ts";
+import { hasBody, maxAwaitedServices } from "./request-checks.ts";
+import { type Backend, changeQuery, jsonLine, type Route, route } from "./route.ts";
 
 export const maxCallBytes = 1024 ** 3;
 
@@ -40,12 +41,28 @@ const listingOf = ({ endpoints }: Resolver): Listing =>
     return { version: hash("sha256", jsonLine(instances)).slice(0, 16), instances };
   });
 
-async function untilChange(clock: Clock, resolver: Resolver, timeoutMs: number, signal: AbortSignal): Promise<void> {
+async function untilChange(
+  { client, awaitedServices }: Backend,
+  resolver: Resolver,
+  timeoutMs: number,
+  signal: AbortSignal,
+): Promise<void> {
+  const { service } = resolver;
+  if (!awaitedServices.has(service) && awaitedServices.size >= maxAwaitedServices)
+    throw new RequestError(
+      429,
+      "RESOURCE_EXHAUSTED",
+      `failed to wait for ${service}: requests wait for ${maxAwaitedServices} other services`,
+    );
+  awaitedServices.set(service, (awaitedServices.get(service) ?? 0) + 1);
   const { promise, resolve } = Promise.withResolvers<unknown>();
   // Each waiting request has its listeners.
   resolver.setMaxListeners(0).on("change", resolve).on("close", resolve);
-  await waitAtMost(clock, promise, timeoutMs, signal);
+  await waitAtMost(client.clock, promise, timeoutMs, signal);
   resolver.off("change", resolve).off("close", resolve);
+  const others = awaitedServices.get(service)! - 1;
+  if (others === 0) awaitedServices.delete(service);
+  else awaitedServices.set(service, others);
   signal.throwIfAborted();
 }
 
@@ -64,18 +81,21 @@ const tooLarge = (): RequestError =>
 
 async function* limitedChunks(incoming: IncomingMessage): AsyncGenerator<Uint8Array> {
   let sizeBytes = 0;
-  // The connection must outlive an upload that is cut short, so that it can carry the response.
-  for await (const chunk of incoming.iterator({ destroyOnReturn: false })) {
-    sizeBytes += chunk.length;
-    if (sizeBytes > maxCallBytes) throw tooLarge();
-    yield chunk;
+  try {
+    // The connection must outlive an upload that is cut short, so that it can carry the response.
+    for await (const chunk of incoming.iterator({ destroyOnReturn: false })) {
+      sizeBytes += chunk.length;
+      if (sizeBytes > maxCallBytes) throw tooLarge();
+      yield chunk;
+    }
+  } finally {
+    incoming.resume();
   }
 }
 
 function bodyOf(incoming: IncomingMessage): ReadableStream<Uint8Array> | undefined {
-  const { "content-length": length, "transfer-encoding": encoding } = incoming.headers;
-  if (Number(length) > maxCallBytes) throw tooLarge();
-  return (length ?? encoding) === undefined ? undefined : ReadableStream.from(limitedChunks(incoming));
+  if (Number(incoming.headers["content-length"]) > maxCallBytes) throw tooLarge();
+  return hasBody(incoming) ? ReadableStream.from(limitedChunks(incoming)) : undefined;
 }
 
 function idempotenceOf({ headers: { "quorate-idempotent": text } }: IncomingMessage): boolean | undefined {
@@ -96,13 +116,15 @@ export const serviceRoutes: readonly Route[] = [
       instances: z.array(instanceSchema),
       staleMs: z.int().describe("The time since the list was last known to be current"),
     }),
-    async handle({ client: { clock }, services, params, query: { after, wait }, signal }) {
+    async handle(context) {
+      const { services, params, signal } = context;
+      const [{ clock }, { after, wait }] = [context.client, context.query];
       for (const endMs = clock.nowMs() + wait; ;) {
         const resolver = await services.resolve(params["name"]!, signal);
         const listing = listingOf(resolver);
         if (listing.version !== after || clock.nowMs() >= endMs)
           return { ...listing, staleMs: Math.round(resolver.staleForMs()) };
-        await untilChange(clock, resolver, endMs - clock.nowMs(), signal);
+        await untilChange(context, resolver, endMs - clock.nowMs(), signal);
       }
     },
   }),
@@ -113,7 +135,7 @@ export const serviceRoutes: readonly Route[] = [
     description:
       "Passes the request to an instance of the service, with load balancing and safe retries, and returns its response. Write a slash " +
       "in the name as %2F. The header Quorate-Idempotent, true or false, overrides whether the request may be executed twice.",
-    async handle({ services, params, signal, incoming, outgoing }) {
+    async handle({ client, services, params, signal, incoming, outgoing }) {
       const message = await services.forward(params["name"]!, {
         method: incoming.method!,
         target: incoming.url!.replace(/^(\/[^/?]*){3}\/?/, "/"),
@@ -125,7 +147,8 @@ export const serviceRoutes: readonly Route[] = [
       outgoing.writeHead(message.statusCode!, Object.fromEntries(endToEndHeaders(message)));
       // The headers of an event stream would otherwise wait for its first event.
       if (message.readableLength === 0) outgoing.flushHeaders();
-      await pipeline(message, outgoing);
+      await pipeline(message, outgoing, { end: false, signal }).finally(() => message.destroy());
+      await endAfterUpload(client.clock, incoming, outgoing);
       return undefined;
     },
   }),

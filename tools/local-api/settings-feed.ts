@@ -37,14 +37,14 @@ export class SettingsFeed {
     this.#offered = { settings: { version: randomUUID(), values }, verdict };
     this.#changes.wakeAll();
     await waitAtMost(this.#clock, verdict.promise, this.#startPeriodMs);
-    this.#settle(undefined);
+    this.settle(undefined);
     const reason = await verdict.promise;
     if (reason !== undefined) throw new Error(reason);
   }
 
   /** Returns the current version, once it differs from `after` or `waitMs` has passed. Asking for the next accepts `after`. */
   async next(after: string | undefined, waitMs: number, signal: AbortSignal): Promise<Settings> {
-    if (after !== undefined && after === this.#offered?.settings.version) this.#settle(undefined);
+    if (after !== undefined && after === this.#offered?.settings.version) this.settle(undefined);
     for (const endMs = this.#clock.nowMs() + waitMs; ; signal.throwIfAborted()) {
       const current = this.#offered?.settings ?? this.#accepted;
       const remainingMs = endMs - this.#clock.nowMs();
@@ -60,19 +60,15 @@ export class SettingsFeed {
 
   /** @throws {QuorateError} `CONFLICT` if it is too late. Several workers may reject the same version. */
   reject(version: string, reason: string): void {
-    if (version === this.#offered?.settings.version) this.#settle(reason);
+    if (version === this.#offered?.settings.version) this.settle(reason);
     if (version === this.#lastRejected) return;
     const cause = version === this.#accepted?.version ? "it is already accepted" : "it is not the current one";
     const remedy = "reject a version before asking for the next, and within --start-period";
     throw new QuorateError("CONFLICT", `failed to reject the version: ${cause}; ${remedy}`);
   }
 
-  /** Rejects the version that awaits a verdict, if there is one. */
-  rejectOffered(reason: string): void {
-    this.#settle(reason);
-  }
-
-  #settle(rejection: string | undefined): void {
+  /** Gives the verdict on the version that awaits one, if there is any. Without a `rejection`, it is accepted. */
+  settle(rejection: string | undefined): void {
     if (this.#offered === undefined) return;
     const { settings, verdict } = this.#offered;
     this.#offered = undefined;

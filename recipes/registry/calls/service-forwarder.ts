@@ -25,8 +25,8 @@ export class ServiceForwarder {
   readonly #callers: ServiceCallers;
   readonly #client: FetchClient;
 
-  constructor(registry: Registry) {
-    this.#callers = new ServiceCallers(registry.createResolver.bind(registry), toCallPolicy({}), {});
+  constructor(registry: Registry, maxServices: number) {
+    this.#callers = new ServiceCallers(registry.createResolver.bind(registry), toCallPolicy({}), { maxServices });
     this.#client = new FetchClient({}, () => this.#callers);
   }
 

@@ -24,6 +24,7 @@ const timeoutMs = 120_000;
 
 const files = {
   "quorate.py": block("# quorate.py"),
+  "report.py": block("# report.py"),
   "app.py": block("# app.py"),
   "tool.sh": block("curl -fsSN"),
   "api.go": block("func api("),
@@ -79,6 +80,12 @@ test("the guide's programs lock, call a service and reject a canary", requires("
   await releases.publish({ level: "info" });
   const mutex = new Mutex(client, "locks/report");
   const held = await mutex.acquire();
+  const report = run("--", "python3", "report.py");
+  await waitFor("the program waits for the lock", async () => (await mutex.inspect()).waiters.length === 1, timeoutMs);
+  await held.release();
+  assert.deepEqual(await report.waitForExit(timeoutMs), [0, null]);
+  assert.match(report.stdout, /^report \d+ has 3 \/invoices\n/);
+
   const app = run(
     "--name=reports",
     "--address=10.0.0.7:8080",
@@ -89,10 +96,7 @@ test("the guide's programs lock, call a service and reject a canary", requires("
     "-u",
     "app.py",
   );
-  await waitFor("the program waits for the lock", async () => (await mutex.inspect()).waiters.length === 1, timeoutMs);
-  await held.release();
   await app.waitForOutput("level is info\n", timeoutMs);
-  assert.match(app.stdout, /^report \d+ has 3 \/invoices\n/);
   await waitFor("the instance has reported", async () => (await releases.status()).instances.length === 1, timeoutMs);
   const rollout = await releases.publish({ level: "loud" }, { canary: { percent: 100 }, wait: true });
   assert.match(`${rollout.state}: ${rollout.reason}`, /^rolledBack: .*level must be debug or info/);

@@ -115,3 +115,14 @@ test("a pipelined request takes no lock", async (t) => {
   assert.equal((await new Mutex(other, "b").inspect()).holder, undefined);
   await once(socket.end(), "close");
 });
+
+test("a release that the cluster does not confirm is no confirmation", async (t) => {
+  const { lock, server } = await startApi(t);
+  const held = await lock("/v1/lock/a");
+  server.partition({ as: "silence" });
+  const released = held.release();
+  await held.nextLine();
+  await server.advance("4s");
+  assert.partialDeepStrictEqual(await released, { status: 503, code: "INDETERMINATE", outcome: "unknown" });
+  server.heal();
+});

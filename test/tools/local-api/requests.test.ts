@@ -36,6 +36,7 @@ test("bad input is refused with its cause", async (t) => {
     ["POST", "/v1/lock/a?wait=-1s", {}, 400, /^invalid wait/],
     ["POST", "/v1/lock/a?wait=25h", {}, 400, /^invalid wait/],
     ["POST", "/v1/lock/a?timeout=0", {}, 400, /^invalid query: .*timeout/],
+    ["POST", "/v1/lock/a", { body: " ".repeat(200_000) }, 413, /exceeds 16384 bytes/],
     ["POST", "/v1/lead/a", {}, 400, /^invalid value/],
     ["GET", "/v1/config", { headers: { host: "a b" } }, 400, /^failed to parse the request/],
     ["GET", "/v1/lock/a", {}, 404, /no such route/],

@@ -112,7 +112,9 @@ test("a call reaches only registered instances, and its error arrives beside a l
     const response = await send("GET", `/v1/call/${name}/`);
     assert.match(String(response.resume().headers["quorate-error"]), /^(NO_INSTANCES|INVALID_ARGUMENT)$/, name);
   }
-  const upload = open("PUT", "/v1/call/b/", { connection: "keep-alive" }).end(Buffer.alloc(20_000_000));
-  const [[response]] = await Promise.all([once(upload, "response"), once(upload, "finish")]);
-  assert.partialDeepStrictEqual(await readJson(response), { code: "NO_INSTANCES", outcome: "notApplied" });
+  for (const connection of ["keep-alive", "close"]) {
+    const upload = open("PUT", "/v1/call/b/", { connection }).end(Buffer.alloc(20_000_000));
+    const [[response]] = await Promise.all([once(upload, "response"), once(upload, "finish")]);
+    assert.partialDeepStrictEqual(await readJson(response), { code: "NO_INSTANCES", outcome: "notApplied" });
+  }
 });

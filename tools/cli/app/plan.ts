@@ -196,7 +196,7 @@ export async function makePlan(
     .filter((user) => (stored.get(user) ?? scope).namespace === scope.namespace);
   const warnings = declared.flatMap(({ name, declaration }) => slipsOf(scope, name, declaration.uses));
   for (const { wanted, before } of changes)
-    warnings.push(...(await warnOfLostCalls(client, stored.get(wanted.user) ?? scope, wanted, before)));
+    warnings.push(...(await warnOfLostCalls(client, stored.get(wanted.user) ?? wanted.declaration, wanted, before)));
   return { changes, deletions, undeclared, risks, warnings, prunes };
 }
 

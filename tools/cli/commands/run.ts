@@ -13,6 +13,7 @@ export const commands: readonly Command[] = [
       "the program, or with 1 if it had to be stopped. Without a program, serves one that runs elsewhere, as in a pod.\n\n" +
       "Example: quorate run --name reports --address 10.0.0.7:8080 --check-http http://127.0.0.1:8080/health " +
       "--config releases/reports -- python app.py",
+    isExperimental: true,
     flags: runFlags,
     async run(context) {
       const plan = readPlan(context);

@@ -50,7 +50,7 @@ export async function runProgram(context: CommandContext, plan: RunPlan): Promis
     // The first version is rejected only once the program runs.
     const loading = subscription?.loading.catch((error: unknown) => void (over.aborted || stop(toCommandError(error))));
     // The instance leaves the rollout at once, so that its shutdown is not held against a release.
-    const leaving = aborted(signals.stop).then(async () => (await loading)?.close());
+    const leaving = aborted(signals.stop).then(() => leave(loading, feed));
     await supervisor?.apply(withApi(environment, api.url, plan.token));
     if (supervisor === undefined) context.warn(`serving the local API at ${api.url}`);
     else signals.forwardOthersTo(supervisor);
@@ -59,8 +59,8 @@ export async function runProgram(context: CommandContext, plan: RunPlan): Promis
     else await aborted(over).then(() => signals.forwardAllTo(program));
     status = await program.ended;
     hasCrashed = status !== 0 && !signals.stop.aborted;
-    if (hasCrashed) feed?.rejectOffered(`the program exited with status ${status}`);
-    else await (signals.stop.aborted ? leaving : (await loading)?.close());
+    if (hasCrashed) feed?.settle(`the program exited with status ${status}`);
+    else await (signals.stop.aborted ? leaving : leave(loading, feed));
   }
   // After a crash, the report is left to expire: a canary that disappears fails the rollout, and one that leaves does not.
   if (!(hasCrashed && feed !== undefined)) await client.close().catch((error: Error) => context.warn(error.message));
@@ -138,4 +138,14 @@ async function follow(
     throw signal.aborted ? new CommandError("interrupted") : toCommandError(error);
   });
   return { loading };
+}
+
+/** Closing waits for the verdict on an offered version, which no longer counts by then. */
+async function leave(
+  loading: Promise<Config<unknown> | undefined> | undefined,
+  feed: SettingsFeed | undefined,
+): Promise<void> {
+  const closing = (await loading)?.close();
+  feed?.settle(undefined);
+  await closing;
 }

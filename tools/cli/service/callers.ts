@@ -1,7 +1,6 @@
 // The callers of a service, and the limits of that knowledge.
 import { readCallGraph } from "../../../recipes/for-tools.ts";
-import type { CallOptions, Client } from "../../../sdk/index.ts";
-import { ignoreCodes } from "../../diagnostics/client-errors.ts";
+import { type CallOptions, type Client, QuorateError } from "../../../sdk/index.ts";
 
 export interface Callers {
   readonly known: readonly { readonly service: string; readonly processes: number }[];
@@ -20,10 +19,14 @@ export const describeUnseen = (unseen: readonly string[]): string =>
   `callers are not shown if they ${unseen.slice(0, -1).join("; ")}; or ${unseen.at(-1)}`;
 
 export async function findCallers(client: Client, service: string, options: CallOptions): Promise<Callers> {
-  const graph = await readCallGraph(client, "", options).catch(ignoreCodes("PERMISSION_DENIED"));
-  const unseen = unseenCallers(graph?.truncatedCallers ?? []);
-  if (graph === undefined)
-    return { known: [], unseen: [...unseen, "are hidden from you, as all are unless you may read every service"] };
+  const graph = await readCallGraph(client, "", options).catch((error: unknown) => {
+    if (!(error instanceof QuorateError)) throw error;
+    return error.code === "PERMISSION_DENIED"
+      ? "are hidden from you, as all are unless you may read every service"
+      : `could not be read, as none could: ${error.message}`;
+  });
+  if (typeof graph === "string") return { known: [], unseen: [...unseenCallers([]), graph] };
+  const unseen = unseenCallers(graph.truncatedCallers);
   const known = graph.calls
     .filter(({ callee }) => callee === service)
     .map(({ caller, processes }) => ({ service: caller, processes }));

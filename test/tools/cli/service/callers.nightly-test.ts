@@ -65,7 +65,7 @@ for (const target of targets()) {
     };
     assert.match(
       await preview("mail, search"),
-      /staging\/shop loses access to the service billing, which 1 of its running/,
+      /staging\/shop loses access to the service billing, which 1 of the running/,
     );
     const unused = await preview("billing, mail");
     assert.doesNotMatch(unused, /loses access to the service/);
