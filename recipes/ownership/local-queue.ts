@@ -34,6 +34,8 @@ export class LocalQueue<Handoff> {
   #firstTicket = 1;
   #lastTicket = 0;
   #taken = 0;
+  /** Resolves when the callers of {@link passOn} so far have joined. */
+  #joining: Promise<void> | undefined;
 
   /** The caller must call {@link tryEnter} before it awaits anything. */
   static of<Handoff>(session: Session, limit: LocalLimit): LocalQueue<Handoff> {
@@ -90,6 +92,16 @@ export class LocalQueue<Handoff> {
         reject(signal.reason);
       });
     });
+  }
+
+  /**
+   * Gives up the slot of a caller that has only yielded to this queue, and so has no batch group. Concurrent joins may be
+   * applied in any order, so the queue's own next caller is admitted only after all such callers have `joined`.
+   */
+  passOn(joined: Promise<void>): void {
+    const all = (this.#joining = this.#joining?.then(() => joined) ?? joined);
+    if (this.first?.batchGroup === undefined) this.leave();
+    else void all.then(() => this.leave());
   }
 
   /** Gives a slot to the next waiter, or frees it. */
