@@ -13,6 +13,7 @@ import { growthUsage, runGrowth } from "./growth/growth.ts";
 import { idleUsage, runIdle } from "./idle/idle.ts";
 import { jobsUsage, runJobs } from "./jobs/jobs.ts";
 import { leasesUsage, runLeases } from "./leases/leases.ts";
+import { localApiUsage, runLocalApi } from "./local-api/local-api.ts";
 import { locksUsage, runLocks } from "./locks/locks.ts";
 import { memoryUsage, runMemory } from "./memory/memory.ts";
 import { UsageError } from "./options.ts";
@@ -42,6 +43,7 @@ const benchmarks = new Map([
   ["calls", { run: runCalls, usage: callsUsage }],
   ["growth", { run: runGrowth, usage: growthUsage }],
   ["leases", { run: runLeases, usage: leasesUsage }],
+  ["local-api", { run: runLocalApi, usage: localApiUsage }],
   ["locks", { run: runLocks, usage: locksUsage }],
   ["releases", { run: runReleases, usage: releasesUsage }],
 ]);
