@@ -10,12 +10,15 @@ import { repositoryRoot } from "../../support/paths.ts";
  * and is valid while the commit's dependencies are compatible with them.
  */
 export function transpileCommit(commit: string, dir: string): string {
-  const paths = ["server", "sdk", "recipes", "proto", "package.json", "tsconfig.json"];
+  // In earlier commits, the program is part of the server.
+  const hasTools = execFileSync("git", ["ls-tree", commit, "tools/cli"], { cwd: repositoryRoot }).length > 0;
+  const home = hasTools ? "tools" : "server";
+  const paths = [...new Set([home, "server", "sdk", "recipes", "proto", "package.json", "tsconfig.json"])];
   const input = execFileSync("git", ["archive", commit, ...paths], { cwd: repositoryRoot, maxBuffer: 2 ** 30 });
   execFileSync("tar", ["-x", "-C", dir], { input });
   const modules = join(repositoryRoot, "node_modules");
   symlinkSync(modules, join(dir, "node_modules"), "junction");
   const flags = ["--noCheck", "--declaration", "false", "--declarationMap", "false", "--sourceMap", "false"];
   execFileSync(process.execPath, [join(modules, "typescript", "bin", "tsc"), ...flags], { cwd: dir });
-  return join(dir, "dist", "server", "cli", "main.js");
+  return join(dir, "dist", home, "cli", "main.js");
 }
