@@ -44,7 +44,7 @@ async function crashCanary(
 ): Promise<AsyncDisposable> {
   const session = await openSession(client);
   const sources = [releaseSource(client, releases.name, { instance: "c", encryptionKeys, session })];
-  const config = await loadConfig({ schema: z.object({}), logger, sources });
+  const config = await loadConfig({ schema: z.object({ limit: z.number() }), logger, sources });
   await releases.publish({ limit: 13, token: "***" }, { canary: { instances: ["c"] } });
   await session.close();
   return config;
