@@ -232,7 +232,6 @@ test("draws the calls between services, and marks a caller whose callee has no i
   assert.deepEqual(await page.locator(".call-graph .warning text").allTextContents(), ["⚠ cart"]);
   assert.notEqual(await page.title(), "run");
   await expectAccessible(page);
-  if (process.env["SHOT"]) await page.screenshot({ path: process.env["SHOT"], fullPage: true });
   await page.locator(".call-graph .problem rect").click({ position: { x: 10, y: 10 } });
   await page.getByRole("heading", { name: "mail" }).waitFor();
   await page.getByText("Callers are not shown if they are not registered").waitFor();
