@@ -68,13 +68,13 @@ const cornerOf = ({ column, row }: Place) => ({
   y: node.margin + row * node.rowStep,
 });
 
-/** An edge that passes other columns, or leads back, runs through the gap above its row instead of behind the nodes. */
+/** An edge that passes other columns runs above its row instead of behind the nodes, and one that leads back runs below it. */
 function curveOf(from: Place, to: Place): string {
   const [a, b] = [cornerOf(from), cornerOf(to)];
   const [x0, y0, x1, y1] = [a.x + node.width, a.y + node.height / 2, b.x, b.y + node.height / 2];
   const gap = node.columnStep - node.width;
   if (to.column === from.column + 1) return `M${x0} ${y0}C${x0 + gap / 2} ${y0} ${x1 - gap / 2} ${y1} ${x1} ${y1}`;
-  const lane = y0 - node.rowStep / 2;
+  const lane = y0 + (to.column > from.column ? -1 : 1) * (node.rowStep / 2 - 3);
   const turn = node.margin - 4;
   return `M${x0} ${y0}C${x0 + turn} ${y0} ${x0 + turn} ${lane} ${x0 + turn} ${lane}H${x1 - turn}V${y1}H${x1}`;
 }
