@@ -53,8 +53,9 @@ export class LocalApi implements AsyncDisposable {
   #openRequests = 0;
 
   private constructor({ client, token, holder, settings, warn }: LocalApiOptions) {
+    const registry = new Registry(client);
     // A request whose resolver is evicted takes another, so the awaited ones alone must never fill the cache.
-    const services = new ServiceForwarder(new Registry(client), 2 * maxAwaitedServices);
+    const services = new ServiceForwarder(registry.createResolver.bind(registry), 2 * maxAwaitedServices);
     this.#backend = {
       client,
       locks: new HeldLocks(client.clock, holder, warn),

@@ -2,10 +2,9 @@
 import type { IncomingMessage } from "node:http";
 import { raceAbort } from "../../../lib/async/abort.ts";
 import { checkedService } from "../records/endpoint-record.ts";
-import type { Registry } from "../registry.ts";
 import type { Resolver } from "../resolver/resolver.ts";
 import { openStream, StreamedBody } from "./request-body.ts";
-import { toCallPolicy } from "./service-caller.ts";
+import { type ResolverFactory, toCallPolicy } from "./service-caller.ts";
 import { ServiceCallers } from "./service-callers.ts";
 import { FetchClient } from "./service-fetch.ts";
 
@@ -25,8 +24,8 @@ export class ServiceForwarder {
   readonly #callers: ServiceCallers;
   readonly #client: FetchClient;
 
-  constructor(registry: Registry, maxServices: number) {
-    this.#callers = new ServiceCallers(registry.createResolver.bind(registry), toCallPolicy({}), { maxServices });
+  constructor(createResolver: ResolverFactory, maxServices: number) {
+    this.#callers = new ServiceCallers(createResolver, toCallPolicy({}), { maxServices });
     this.#client = new FetchClient({}, () => this.#callers);
   }
 

@@ -1,10 +1,9 @@
 // Runs the benchmark again in a network namespace where every link has a delay.
-import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { type AddressInfo, connect, createServer } from "node:net";
 import { join } from "node:path";
 import { repositoryRoot } from "../../support/paths.ts";
-import { mustRun } from "../../support/process.ts";
+import { launch, mustRun } from "../../support/process.ts";
 import { scopedTempDir } from "../../support/temp-dir.ts";
 import { timeOnce } from "../lib/repeat.ts";
 import { median } from "../lib/statistics.ts";
@@ -29,7 +28,8 @@ export async function runDelayed(roundTripMs: number, systems: SystemName[], arg
   });
   const command = [process.execPath, join(import.meta.dirname, "../main.ts"), "jobs", ...args];
   const env = { ...process.env, [variable]: "yes" };
-  const child = spawn("unshare", ["--net", program, `${roundTripMs / 2}ms`, ...command], { env, stdio: "inherit" });
+  const options = { env, stdout: "inherit", stderr: "inherit" } as const;
+  const { child } = launch("unshare", ["--net", program, `${roundTripMs / 2}ms`, ...command], options);
   const [status] = await once(child, "exit");
   return status ?? 1;
 }
