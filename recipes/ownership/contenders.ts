@@ -57,20 +57,17 @@ export type HolderInfo = NonNullable<LockContender["info"]>;
 
 /** Returns the value of a lock key. Other clients store an empty value and ignore this one. `details` are further fields. */
 export function describeHolder(client: Client, label: string | undefined, details?: object): string {
-  // Reading the host name and formatting a date or an object are slow, so the acquisitions of one second share that work.
-  const cached = sharedState(client, "holder", () => ({ host: hostname(), second: Number.NaN, head: "" }));
-  const wallMs = Math.floor(client.clock.wallMs());
-  const second = Math.floor(wallMs / 1000);
-  if (cached.second !== second) {
-    const since = new Date(second * 1000).toISOString();
-    cached.second = second;
-    cached.head = JSON.stringify({ host: cached.host, pid: process.pid, since }).slice(0, -'000Z"}'.length);
+  // Formatting the time is slow, so the acquisitions of one millisecond share it. Reading the host name is slower still.
+  const cached = sharedState(client, "holder", () => ({ host: hostname(), wallMs: Number.NaN, fields: {}, value: "" }));
+  const wallMs = client.clock.wallMs();
+  if (cached.wallMs !== wallMs) {
+    cached.wallMs = wallMs;
+    const since = new Date(wallMs).toISOString();
+    cached.fields = { host: cached.host, pid: process.pid, since, service: client.serviceName };
+    cached.value = JSON.stringify(cached.fields);
   }
-  const known = `${cached.head}${String(wallMs - second * 1000).padStart(3, "0")}Z"`;
-  const { serviceName: service } = client;
-  const isBare = service === undefined && label === undefined && details === undefined;
-  const others = isBare ? "{}" : JSON.stringify({ service, label, ...details });
-  return others === "{}" ? `${known}}` : `${known},${others.slice(1)}`;
+  if (label === undefined && details === undefined) return cached.value;
+  return JSON.stringify(Object.assign({}, cached.fields, { label }, details));
 }
 
 /**
