@@ -4,6 +4,7 @@ import type { IncomingMessage } from "node:http";
 import type { z } from "zod";
 import { decodeFile } from "../../lib/text/decode.ts";
 import { parseLimitedJson } from "../../lib/text/json-fields.ts";
+import { describeIssue } from "../../lib/text/schema-issue.ts";
 import { InvalidArgumentError } from "../../sdk/index.ts";
 import { RequestError } from "./errors.ts";
 
@@ -47,24 +48,31 @@ export function createRequestCheck(token: string): (request: IncomingMessage) =>
 export function validate<T>(schema: z.ZodType<T>, value: unknown, subject: "query" | "body"): T {
   const result = schema.safeParse(value);
   if (result.success) return result.data;
-  const { path, message } = result.error.issues[0]!;
-  throw new InvalidArgumentError(`invalid ${path.join(".") || subject}: ${message.replace(/^Invalid \w+: /, "")}`);
+  throw new InvalidArgumentError(describeIssue(result.error.issues[0]!, subject));
 }
 
 export const hasBody = ({ headers }: IncomingMessage): boolean =>
   (headers["content-length"] ?? headers["transfer-encoding"]) !== undefined;
 
-export async function readBody(request: IncomingMessage): Promise<Buffer> {
-  const chunks: Buffer[] = [];
+export const bodyTooLarge = (maxBytes: number): RequestError =>
+  new RequestError(413, "INVALID_ARGUMENT", `invalid body: it exceeds ${maxBytes} bytes`);
+
+/** The connection outlives a body that is cut short, so that it can carry the response. The rest is then discarded. */
+export async function* limitedChunks(request: IncomingMessage, maxBytes: number): AsyncGenerator<Uint8Array> {
   let sizeBytes = 0;
-  for await (const chunk of request.iterator({ destroyOnReturn: false })) {
-    sizeBytes += chunk.length;
-    if (sizeBytes > maxBodyBytes)
-      throw new RequestError(413, "INVALID_ARGUMENT", `invalid body: it exceeds ${maxBodyBytes} bytes`);
-    chunks.push(chunk);
+  try {
+    for await (const chunk of request.iterator({ destroyOnReturn: false })) {
+      sizeBytes += chunk.length;
+      if (sizeBytes > maxBytes) throw bodyTooLarge(maxBytes);
+      yield chunk;
+    }
+  } finally {
+    request.resume();
   }
-  return Buffer.concat(chunks);
 }
+
+export const readBody = async (request: IncomingMessage): Promise<Buffer> =>
+  Buffer.concat(await Array.fromAsync(limitedChunks(request, maxBodyBytes)));
 
 /** The content type is ignored, because curl and Python's urllib declare a form by default. */
 export function parseBody(body: Buffer): unknown {

@@ -8,7 +8,7 @@ import type { Resolver } from "../../recipes/for-tools.ts";
 import { InvalidArgumentError } from "../../sdk/index.ts";
 import { endAfterUpload } from "./end-response.ts";
 import { RequestError } from "./errors.ts";
-import { hasBody, maxAwaitedServices } from "./request-checks.ts";
+import { bodyTooLarge, hasBody, limitedChunks, maxAwaitedServices } from "./request-checks.ts";
 import { type Backend, changeQuery, jsonLine, type Route, route } from "./route.ts";
 
 export const maxCallBytes = 1024 ** 3;
@@ -76,26 +76,9 @@ function endToEndHeaders({ headers }: IncomingMessage): (readonly [name: string,
   );
 }
 
-const tooLarge = (): RequestError =>
-  new RequestError(413, "INVALID_ARGUMENT", `failed to call the service: the body exceeds ${maxCallBytes} bytes`);
-
-async function* limitedChunks(incoming: IncomingMessage): AsyncGenerator<Uint8Array> {
-  let sizeBytes = 0;
-  try {
-    // The connection must outlive an upload that is cut short, so that it can carry the response.
-    for await (const chunk of incoming.iterator({ destroyOnReturn: false })) {
-      sizeBytes += chunk.length;
-      if (sizeBytes > maxCallBytes) throw tooLarge();
-      yield chunk;
-    }
-  } finally {
-    incoming.resume();
-  }
-}
-
 function bodyOf(incoming: IncomingMessage): ReadableStream<Uint8Array> | undefined {
-  if (Number(incoming.headers["content-length"]) > maxCallBytes) throw tooLarge();
-  return hasBody(incoming) ? ReadableStream.from(limitedChunks(incoming)) : undefined;
+  if (Number(incoming.headers["content-length"]) > maxCallBytes) throw bodyTooLarge(maxCallBytes);
+  return hasBody(incoming) ? ReadableStream.from(limitedChunks(incoming, maxCallBytes)) : undefined;
 }
 
 function idempotenceOf({ headers: { "quorate-idempotent": text } }: IncomingMessage): boolean | undefined {

@@ -1,4 +1,5 @@
 // The variables with which a program finds the local API.
+import { withoutBrackets } from "../../../lib/net/host-port.ts";
 import type { Environment } from "../client/flag-values.ts";
 
 export function withApi(environment: Environment, url: string, token: string): Environment {
@@ -11,7 +12,7 @@ function proxyExceptions(environment: Environment, url: string): Environment {
   if (!hasProxy || !url.startsWith("http:")) return {};
   const { hostname } = new URL(url);
   // Programs disagree on which of the two variables counts, and on whether an IPv6 address has brackets.
-  const hosts = [...new Set([hostname, hostname.replace(/^\[|\]$/g, "")])];
+  const hosts = [...new Set([hostname, withoutBrackets(hostname)])];
   const extended = (list: string | undefined): string =>
     list === "*" ? list : [...(list ? [list] : []), ...hosts].join();
   const { no_proxy: lower, NO_PROXY: upper } = environment;

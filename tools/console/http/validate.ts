@@ -1,13 +1,13 @@
 // Request validation with zod.
 import { z } from "zod";
+import { describeIssue } from "../../../lib/text/schema-issue.ts";
 import { ApiError } from "./api-error.ts";
 
 /** @throws {ApiError} `INVALID`, naming the first field that does not match `schema`. */
 export function validate<T>(schema: z.ZodType<T>, value: unknown): T {
   const result = schema.safeParse(value);
   if (result.success) return result.data;
-  const { path, message } = result.error.issues[0]!;
-  throw new ApiError("INVALID", `invalid ${path.join(".") || "request"}: ${message.replace(/^Invalid \w+: /, "")}`);
+  throw new ApiError("INVALID", describeIssue(result.error.issues[0]!, "request"));
 }
 
 export const nonEmptyString = z.string().min(1, "expected a non-empty string");
