@@ -1,7 +1,9 @@
-// Every Raft mutant must be killed by a rule or by one of the first simulation seeds.
+// Every Raft mutant must be killed by a rule or by one of the first simulation seeds. Those of commit offers must be
+// killed by a seed.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { rules } from "../../server/core/raft/rules.ts";
+import type { Focus } from "../../server/core/raft/simulation-profile.ts";
 import { mutateEach } from "../mutation/mutate.ts";
 import { raftMutants } from "../mutation/raft.ts";
 
@@ -25,12 +27,12 @@ function findByRules(tried: typeof rules): string | undefined {
   return undefined;
 }
 
-async function findBySeeds(build: URL): Promise<string | undefined> {
+async function findBySeeds(build: URL, focus: Focus): Promise<string | undefined> {
   const { Simulation }: typeof import("../../server/core/raft/simulation.ts") = await import(
     new URL("test/server/core/raft/simulation.ts", build).href
   );
   for (let seed = 1; seed <= seedsMax; seed++) {
-    const failure = failureOf(() => new Simulation(seed).run());
+    const failure = failureOf(() => new Simulation(seed, { focus }).run());
     if (failure !== undefined) return failure;
   }
   return undefined;
@@ -44,8 +46,11 @@ for (const { name, description } of raftMutants) {
     const broken: typeof import("../../server/core/raft/rules.ts") = await import(
       new URL("test/server/core/raft/rules.ts", build).href
     );
-    const found = findByRules(broken.rules) ?? (await findBySeeds(build));
-    assert(found !== undefined, `${description} Neither a rule nor ${seedsMax} seeds notice.`);
+    const found =
+      name.includes("offer-") || name.endsWith("-offers")
+        ? await findBySeeds(build, "offers")
+        : (findByRules(broken.rules) ?? (await findBySeeds(build, "all")));
+    assert(found !== undefined, `${description} It survives ${seedsMax} seeds.`);
     t.diagnostic(found);
   });
 }

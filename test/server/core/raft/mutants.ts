@@ -2,6 +2,7 @@
 // filter]`.
 import { mutateEach } from "../../../robustness/mutation/mutate.ts";
 import { raftMutants } from "../../../robustness/mutation/raft.ts";
+import { focuses } from "./simulation-profile.ts";
 
 const seeds = Number(process.argv[2] ?? 500);
 const part = process.argv[3] ?? "";
@@ -12,7 +13,7 @@ async function firstFailure(build: URL): Promise<string> {
   );
   for (let seed = 1; seed <= seeds; seed++)
     try {
-      new Simulation(seed).run();
+      for (const focus of focuses) new Simulation(seed, { focus }).run();
     } catch (error) {
       return String(error instanceof Error ? error.message : error).split("\n")[0] ?? "";
     }

@@ -21,9 +21,21 @@ test("Raft stays safe under random faults and converges afterwards", (t) => {
   for (const [name, count] of Object.entries(totals)) assert(count > seeds / 2, `${name}: only ${count}`);
 });
 
+test("commit offers keep their rules under faults that are aimed at them", () => {
+  const first = seedFromEnvironment();
+  let offers = 0;
+  for (let seed = first; seed < first + seeds / 4; seed++) {
+    const simulation = new Simulation(seed, { focus: "offers" });
+    simulation.run();
+    offers += simulation.counts.offers;
+  }
+  assert(offers > 10 * seeds, `only ${offers} offers`);
+});
+
 test("the same seed gives the same run", () => {
   for (let seed = 1; seed <= 8; seed++) {
-    const [first, second] = [new Simulation(seed, true), new Simulation(seed, true)];
+    const options = { traced: true, focus: seed > 6 ? "offers" : "all" } as const;
+    const [first, second] = [new Simulation(seed, options), new Simulation(seed, options)];
     first.run();
     second.run();
     assert.equal(first.traceHash, second.traceHash, `seed ${seed}`);

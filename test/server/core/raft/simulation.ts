@@ -7,25 +7,10 @@ import { bootstrapSnapshot, type RaftOptions } from "../../../../server/core/raf
 import type { Message } from "../../../../server/core/raft/message.ts";
 import { type MemberId, noBytes, type SnapshotMeta } from "../../../../server/core/raft/types.ts";
 import { Host } from "./host.ts";
+import { OfferChecker } from "./offer-checker.ts";
+import { OfferScenes } from "./offer-scenes.ts";
 import { draw, Oracle } from "./oracle.ts";
-
-/** The fault probabilities of a seed, per step or per message. */
-type FaultProfile = {
-  readonly dropChance: number;
-  readonly duplicateChance: number;
-  readonly delayMax: number;
-  readonly lateChance: number;
-  readonly crashChance: number;
-  readonly partitionChance: number;
-  readonly saveChance: number;
-  readonly applyChance: number;
-  readonly compactChance: number;
-  readonly confChangeChance: number;
-  readonly transferChance: number;
-  readonly proposeChance: number;
-  readonly readChance: number;
-  readonly pauseChance: number;
-};
+import { drawProfile, type FaultProfile, type Focus, one } from "./simulation-profile.ts";
 
 type Flight = { readonly due: number; readonly message: Message; readonly order: number };
 type OpenRead = { readonly id: number; readonly floor: number };
@@ -40,9 +25,9 @@ export type SimulationCounts = {
   forwarded: number;
   messages: number;
   transfers: number;
+  offers: number;
 };
 
-const one = <T>(random: SeededRandom, choices: readonly T[]): T => choices[random.below(choices.length)] as T;
 const pattern = new TextEncoder();
 
 export class Simulation {
@@ -56,6 +41,7 @@ export class Simulation {
     forwarded: 0,
     messages: 0,
     transfers: 0,
+    offers: 0,
   };
   readonly #seed: number;
   // Separate random streams, so that an extra draw in one does not affect the others.
@@ -68,6 +54,9 @@ export class Simulation {
   readonly #raft: Partial<RaftOptions>;
   readonly #hosts = new Map<MemberId, Host>();
   readonly #oracle: Oracle;
+  readonly #offerChecker: OfferChecker;
+  #scenes: OfferScenes | undefined;
+  readonly #ticks = new Map<Host, number>();
   readonly #cut = new Set<string>();
   readonly #slow = new Set<MemberId>();
   readonly #retired = new Set<Host>();
@@ -84,7 +73,7 @@ export class Simulation {
   #traceHash = 0x811c9dc5;
   readonly #traced: boolean;
 
-  constructor(seed: number, traced = false) {
+  constructor(seed: number, { traced = false, focus = "all" as Focus } = {}) {
     this.#seed = seed;
     this.#traced = traced;
     const random = createRandom(seed);
@@ -93,11 +82,17 @@ export class Simulation {
     this.#faults = random.fork("faults");
     this.#workload = random.fork("workload");
     this.#hints = random.fork("hints");
-    this.#faultProfile = drawFaultProfile(random.fork("faultProfile"));
-    this.#raft = drawOptions(random.fork("options"));
-    const sizes = random.fork("sizes");
-    const voters = Array.from({ length: one(sizes, [1, 1, 2, 3, 3, 3, 3, 4, 5, 5]) }, (_, i) => BigInt(i + 1));
-    const learners = Array.from({ length: one(sizes, [0, 0, 0, 1, 2]) }, (_, i) => BigInt(voters.length + i + 1));
+    const profile = drawProfile(random, focus);
+    this.#faultProfile = profile.faults;
+    this.#raft = profile.raft;
+    this.#offerChecker = new OfferChecker(profile.raft.heartbeatTicks!, profile.raft.acceptsOffers!);
+    if (focus === "offers")
+      this.#scenes = new OfferScenes(random.fork("scenes"), {
+        propose: (host, paddingBytes) => this.#propose(host, paddingBytes),
+        crash: (host) => this.#crash(host),
+      });
+    const voters = Array.from({ length: profile.voters }, (_, i) => BigInt(i + 1));
+    const learners = Array.from({ length: profile.learners }, (_, i) => BigInt(voters.length + i + 1));
     this.#idNext = voters.length + learners.length + 1;
     const bootstrap = bootstrapSnapshot(voters, learners);
     this.#oracle = new Oracle(bootstrap, () => this.#hosts.values());
@@ -137,8 +132,13 @@ export class Simulation {
             if (ready.roleState?.role === "leader") counts.elections++;
             if (ready.save?.snapshot !== undefined) counts.snapshots++;
             oracle.onReady(host, ready);
+            this.#offerChecker.onReady(host, ready);
           },
-          onSend: (host, message) => oracle.onSend(host, message),
+          onSend: (host, message) => {
+            if (message.type === "commit-offer") counts.offers++;
+            oracle.onSend(host, message);
+            this.#offerChecker.onSend(host, message, this.#ticks.get(host) ?? 0);
+          },
           onApply: (host, entry, after) => {
             counts.applied++;
             oracle.onApply(host, entry, after);
@@ -163,8 +163,13 @@ export class Simulation {
     this.#deliver();
     if (this.#calm) return;
     this.#disturb();
+    this.#scenes?.step(this.#now, this.#running());
     this.#hint();
     this.#work();
+  }
+
+  #running(): Host[] {
+    return [...this.#hosts.values()].filter((host) => host.isUp && !this.#isPaused(host.id));
   }
 
   #isPaused(id: MemberId): boolean {
@@ -174,11 +179,15 @@ export class Simulation {
   /** Runs one step of a host: ticks, saves, applies and outgoing messages. */
   #turn(host: Host): void {
     const { saveChance, applyChance } = this.#faultProfile;
-    if (this.#calm || this.#chance(this.#faults, 0.9)) host.node.tick();
+    if (this.#calm || this.#chance(this.#faults, 0.9)) {
+      host.node.tick();
+      this.#ticks.set(host, (this.#ticks.get(host) ?? 0) + 1);
+    }
     host.collect();
     if (this.#chance(this.#disks, 0.05)) host.install();
     const saveNow = this.#calm || this.#chance(this.#disks, this.#slow.has(host.id) ? 0.05 : saveChance);
-    if (saveNow && host.saves.length > 0) host.completeSaves(1 + this.#disks.below(host.saves.length));
+    if (saveNow && host.saves.length > 0 && !this.#scenes?.isStalled(host))
+      host.completeSaves(1 + this.#disks.below(host.saves.length));
     if (this.#calm) host.settle();
     else if (host.toApply.length > 0 && this.#chance(this.#disks, applyChance))
       host.applyNext(1 + this.#disks.below(host.toApply.length));
@@ -243,6 +252,8 @@ export class Simulation {
     // The application may send a newer snapshot than the one it offered.
     if (message.type === "snapshot" && host.applied.index >= message.snapshot.index)
       if (this.#calm || this.#chance(this.#network, 0.5)) sent = { ...message, snapshot: host.applied };
+    const stagedDelay = this.#scenes === undefined ? 0 : this.#scenes.delayOf(sent);
+    if (stagedDelay === undefined) return;
     if (!this.#calm && this.#chance(this.#network, dropChance)) {
       this.#lost(sent);
       return;
@@ -250,7 +261,7 @@ export class Simulation {
     const copies = !this.#calm && this.#chance(this.#network, duplicateChance) ? 2 : 1;
     for (let i = 0; i < copies; i++) {
       const late = !this.#calm && this.#chance(this.#network, lateChance) ? 60 : 0;
-      const due = this.#now + 1 + this.#network.below((this.#calm ? 1 : delayMax) + late);
+      const due = this.#now + 1 + stagedDelay + this.#network.below((this.#calm ? 1 : delayMax) + late);
       this.#flights.push({ due, message: sent, order: this.#order++ });
     }
   }
@@ -294,11 +305,8 @@ export class Simulation {
       if (!host.isUp) {
         if (this.#chance(random, 0.08) && !this.#retired.has(host)) host.start();
       } else if (this.#retired.has(host)) host.crash(host.saves.length);
-      else if (this.#chance(random, crashChance)) {
-        this.counts.crashes++;
-        host.crash(random.below(host.saves.length + 1), random.below(4) - 1);
-        this.#reads.delete(host);
-      } else if (this.#chance(random, compactChance) && host.applied.index > host.disk.firstIndex())
+      else if (this.#chance(random, crashChance)) this.#crash(host);
+      else if (this.#chance(random, compactChance) && host.applied.index > host.disk.firstIndex())
         host.compact(host.applied.index - random.below(host.applied.index - host.disk.firstIndex() + 1));
       else if (this.#chance(random, 0.1)) host.flush();
     }
@@ -309,6 +317,12 @@ export class Simulation {
     else if (this.#chance(random, 0.05)) this.#slow.clear();
     if (host.isUp && this.#chance(random, 0.005)) host.node.campaign();
     if (this.#chance(random, pauseChance)) this.#pause(one(random, hosts));
+  }
+
+  #crash(host: Host): void {
+    this.counts.crashes++;
+    host.crash(this.#faults.below(host.saves.length + 1), this.#faults.below(4) - 1);
+    this.#reads.delete(host);
   }
 
   /** Tells most members that one has exited, whether or not it has. */
@@ -341,7 +355,7 @@ export class Simulation {
   /** Generates client and operator actions. */
   #work(): void {
     const random = this.#workload;
-    const up = [...this.#hosts.values()].filter((host) => host.isUp && !this.#isPaused(host.id));
+    const up = this.#running();
     if (up.length === 0) return;
     const { proposeChance, readChance, confChangeChance, transferChance } = this.#faultProfile;
     if (this.#chance(random, proposeChance))
@@ -396,6 +410,7 @@ export class Simulation {
 
   #heal(): void {
     this.#calm = true;
+    this.#scenes = undefined;
     this.#cut.clear();
     this.#slow.clear();
     this.#paused.clear();
@@ -432,40 +447,4 @@ export class Simulation {
     for (let i = 0; i < 30; i++) this.#step();
     return this.counts.readsConfirmed >= before + members.length;
   }
-}
-
-function drawFaultProfile(random: SeededRandom): FaultProfile {
-  return {
-    dropChance: one(random, [0, 0.01, 0.05, 0.2]),
-    duplicateChance: one(random, [0, 0.05, 0.3]),
-    delayMax: one(random, [1, 2, 4, 8]),
-    lateChance: one(random, [0, 0, 0.02, 0.1]),
-    crashChance: one(random, [0, 0.002, 0.005, 0.02]),
-    partitionChance: one(random, [0, 0.005, 0.02]),
-    saveChance: one(random, [1, 0.7, 0.3]),
-    applyChance: one(random, [1, 0.7, 0.2]),
-    compactChance: one(random, [0, 0.01, 0.05]),
-    confChangeChance: one(random, [0, 0.01, 0.05, 0.2]),
-    transferChance: one(random, [0, 0, 0.01, 0.05]),
-    proposeChance: one(random, [0.1, 0.5, 0.9]),
-    readChance: one(random, [0, 0.1, 0.5]),
-    pauseChance: one(random, [0, 0, 0.003, 0.01]),
-  };
-}
-
-function drawOptions(random: SeededRandom): Partial<RaftOptions> {
-  return {
-    preVote: one(random, [true, true, true, false]),
-    electionTicks: one(random, [5, 10]),
-    heartbeatTicks: one(random, [1, 2]),
-    maxAppendBytes: one(random, [200, 1000, 1 << 20]),
-    maxInflightMessages: one(random, [1, 3, 256]),
-    maxInflightBytes: one(random, [100, 1000, 1 << 24]),
-    maxUncommittedBytes: one(random, [400, 5000, 1 << 26]),
-    maxApplyBytes: one(random, [40, 500, 1 << 22]),
-    maxApplyingBytes: one(random, [100, 1000, 1 << 26]),
-    maxReads: one(random, [3, 10_000]),
-    holdCommits: one(random, [true, false]),
-    acceptsOffers: one(random, [() => true, () => true, () => true, () => false]),
-  };
 }
