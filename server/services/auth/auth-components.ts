@@ -1,6 +1,7 @@
 // Creates a member's authorizer, token provider and password hasher.
 import { createHash, randomInt } from "node:crypto";
 import { readFileSync } from "node:fs";
+import { availableParallelism } from "node:os";
 import { type ByteString, byteStringFrom } from "../../../lib/bytes/byte-string.ts";
 import type { Clock } from "../../../lib/time/clock.ts";
 import type { Replica } from "../../core/replica/replica.ts";
@@ -29,14 +30,19 @@ export interface AuthComponentsOptions {
   readonly electionTimeoutMs: number;
 }
 
+/** Each takes memory that the member's budget does not count. */
+const maxPasswordThreads = 4;
+
 /** @throws Error if the JWT keys cannot be loaded. */
 export async function createAuthComponents(options: AuthComponentsOptions): Promise<AuthComponents> {
   const { replica, clock, authToken, bcryptCost: cost, electionTimeoutMs } = options;
   const tokens = await createTokenProvider(authToken, replica, clock);
+  // Anyone can send logins, so they must leave a core to the thread that serves requests.
+  const maxThreads = Math.max(1, Math.min(maxPasswordThreads, availableParallelism() - 1));
   return {
     access: new Access({ state: replica.machine, tokens, clock, readBarrier: () => replica.readBarrier() }),
     tokens,
-    passwords: new Passwords({ clock, cost, timeoutMs: 5000 + 2 * electionTimeoutMs }),
+    passwords: new Passwords({ clock, cost, timeoutMs: 5000 + 2 * electionTimeoutMs, maxThreads }),
   };
 }
 

@@ -1,12 +1,11 @@
-// Hashes and verifies passwords with bcrypt, one at a time, in a worker thread that starts on first use. The libuv
-// thread pool is not used, because WAL fsyncs depend on it.
+// Hashes and verifies passwords with bcrypt, in worker threads. The libuv thread pool is not used, because WAL fsyncs
+// depend on it.
 
-import type { Worker } from "node:worker_threads";
-import { startThread } from "../../../lib/process/system-thread.ts";
-import type { Clock, Timer } from "../../../lib/time/clock.ts";
+import type { Clock } from "../../../lib/time/clock.ts";
 import { ReplicaError } from "../../core/replica/errors.ts";
 import { addressOf, type ConnectionInfo } from "../../transport/call-context.ts";
 import { AccessError } from "./access-error.ts";
+import { PasswordThread } from "./password-thread.ts";
 import type { PasswordRequest, PasswordResult } from "./password-worker.ts";
 
 export interface PasswordsOptions {
@@ -15,6 +14,8 @@ export interface PasswordsOptions {
   readonly cost: number;
   /** A job that has been queued for longer than this fails with `timed-out`. */
   readonly timeoutMs: number;
+  /** How many passwords are processed at once. Default: 1. */
+  readonly maxThreads?: number;
 }
 
 /** The caller of a password operation. A gRPC call context satisfies this interface. */
@@ -32,15 +33,14 @@ const maxPasswordBytes = 72;
 export class Passwords {
   readonly #options: PasswordsOptions;
   readonly #queue = new PasswordQueue(maxJobs);
-  #current: PasswordJob | undefined;
-  #worker: Worker | undefined;
-  #idleTimer: Timer | undefined;
+  readonly #threads: readonly PasswordThread[];
   #isClosed = false;
   /** A hash with the configured cost that no password matches. Used for unknown users. */
   readonly #dummyHash: string;
 
   constructor(options: PasswordsOptions) {
     this.#options = options;
+    this.#threads = Array.from({ length: options.maxThreads ?? 1 }, () => new PasswordThread(options.clock));
     this.#dummyHash = `$2a$${String(options.cost).padStart(2, "0")}$${".".repeat(53)}`;
   }
 
@@ -85,68 +85,32 @@ export class Passwords {
     return result.promise;
   }
 
+  /** Takes the first free thread, so that the others stop unless jobs overlap. */
   #next(): void {
-    if (this.#current !== undefined) return;
+    const thread = this.#threads.find(({ isFree }) => isFree);
+    if (thread === undefined) return;
     this.#queue.expire(this.#options.clock.nowMs());
-    this.#current = this.#queue.shift();
-    if (this.#current === undefined) {
-      this.#stopWhenIdle();
-      return;
-    }
-    this.#idleTimer?.cancel();
-    this.#startedWorker().postMessage(this.#current.request);
-  }
-
-  #stopWhenIdle(): void {
-    this.#idleTimer?.cancel();
-    const worker = this.#worker;
-    if (worker === undefined || this.#isClosed) return;
-    this.#idleTimer = this.#options.clock.setTimer(maxIdleMs, () => {
-      this.#worker = undefined;
-      void worker.terminate();
-    });
-  }
-
-  #startedWorker(): Worker {
-    if (this.#worker !== undefined) return this.#worker;
-    const worker = startThread(import.meta.url, "password-worker", {
-      resourceLimits: { maxYoungGenerationSizeMb: 4 },
-    });
-    worker.unref();
-    worker.on("message", (result: PasswordResult) => {
-      for (const waiter of this.#current?.waiters ?? []) waiter.result.resolve(result);
-      this.#current = undefined;
+    const job = this.#queue.shift();
+    if (job === undefined) return;
+    thread.run(job.request, (result) => {
+      if (result === undefined) reject(job.waiters, "stopped");
+      else for (const waiter of job.waiters) waiter.result.resolve(result);
       this.#next();
     });
-    const onExit = (): void => {
-      if (this.#worker !== worker) return;
-      this.#worker = undefined;
-      if (this.#current !== undefined) reject(this.#current.waiters, "stopped");
-      this.#current = undefined;
-      this.#next();
-    };
-    worker.on("error", onExit);
-    worker.on("exit", onExit);
-    this.#worker = worker;
-    return worker;
   }
 
-  /** Stops the worker thread and rejects all pending jobs. */
+  /** Stops the threads and rejects all pending jobs. */
   async close(): Promise<void> {
     this.#isClosed = true;
-    this.#idleTimer?.cancel();
     for (let next = this.#queue.shift(); next !== undefined; next = this.#queue.shift())
       reject(next.waiters, "stopped");
-    await this.#worker?.terminate();
+    await Promise.all(this.#threads.map((thread) => thread.stop()));
   }
 }
 
 function reject(waiters: readonly PasswordWaiter[], reason: "timed-out" | "stopped" | "too-many-requests"): void {
   for (const { result } of waiters) result.reject(new ReplicaError(reason));
 }
-
-/** The thread takes about 10 MiB, and most members see logins only when clients start. */
-const maxIdleMs = 5000;
 
 // A fair queue of bcrypt jobs, each of which takes about 100 ms. Client addresses take turns. Clients behind a load
 // balancer share an address, so its next job is the one whose connection, certificate and user have the fewest queued:

@@ -120,3 +120,21 @@ test("the thread stops when it is idle, and starts again for the next password",
   await waitFor("the idle thread has exited", () => hasExited);
   assert.equal(await verified, true);
 });
+
+test("overlapping jobs use further threads up to the limit, and each gets its own result", async (t) => {
+  const passwords = new Passwords({ clock: new VirtualClock(), cost: 4, timeoutMs: 60_000, maxThreads: 3 });
+  let threads = 0;
+  const count = () => threads++;
+  process.on("worker", count);
+  t.after(() => process.off("worker", count));
+  const caller = { peer: "10.0.0.1:1", signal };
+  const passwordHash = await passwords.hash("alice", "right", caller);
+  assert.equal(await passwords.verify("alice", "right", passwordHash, caller), true);
+  assert.equal(threads, 1);
+  const expected = Array.from({ length: 40 }, (_, index) => index % 3 === 0);
+  const verify = (isRight, index) => passwords.verify(`user ${index}`, isRight ? "right" : "no", passwordHash, caller);
+  assert.deepEqual(await Promise.all(expected.map(verify)), expected);
+  assert.equal(threads, 3);
+  const interrupted = expected.map(verify).map((job) => assert.rejects(job, { code: "stopped" }));
+  await Promise.all([passwords.close(), ...interrupted]);
+});
