@@ -172,8 +172,8 @@ function respondToMalformed(cause: unknown): Response {
 }
 
 /** Sets the status and headers, and returns the body. Creating a `Response` would take longer than most of these requests. */
-function startJson(outgoing: ServerResponse, status: number, value: object): Buffer {
-  const body = Buffer.from(jsonLine(value));
+function startJson(outgoing: ServerResponse, status: number, value: object | string): Buffer {
+  const body = Buffer.from(typeof value === "string" ? value : jsonLine(value));
   outgoing.writeHead(status, { "content-type": "application/json", "content-length": body.length });
   return body;
 }

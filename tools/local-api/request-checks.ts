@@ -1,5 +1,5 @@
 // What every request must satisfy, and the reading of its query and body.
-import { hash, timingSafeEqual } from "node:crypto";
+import { timingSafeEqual } from "node:crypto";
 import type { IncomingMessage } from "node:http";
 import type { z } from "zod";
 import { decodeFile } from "../../lib/text/decode.ts";
@@ -16,22 +16,23 @@ export const maxBodyBytes = 16 * 1024;
 export const maxRequests = 4096;
 export const maxAwaitedServices = 512;
 
-/** Digests have the same length, which the comparison in constant time requires. */
-const digestOf = (text: string): Buffer => hash("sha256", text, "buffer");
+/** The time depends on whether the lengths match, and on nothing else. The length of a random token is no secret. */
+const isSame = (given: Buffer, expected: Buffer): boolean =>
+  given.length === expected.length && timingSafeEqual(given, expected);
 
 /** A segment `.` or `..` as `URL` recognizes it, or a backslash, which it takes for a slash. */
 const movingSegment = /\/(\.|%2e){1,2}(\/|$)|\\/i;
 
 /** Returns a function that throws unless a request may be served. */
 export function createRequestCheck(token: string): (request: IncomingMessage) => void {
-  const expected = digestOf(token);
+  const expected = Buffer.from(token);
   return ({ headers, url = "" }) => {
     if (headers.origin !== undefined || headers["sec-fetch-site"] !== undefined) {
       const message =
         "failed to serve the request: it has the header Origin or Sec-Fetch-Site, as a browser's requests do";
       throw new RequestError(403, "PERMISSION_DENIED", message);
     }
-    if (!timingSafeEqual(digestOf(String(headers[tokenHeader] ?? "")), expected)) {
+    if (!isSame(Buffer.from(String(headers[tokenHeader] ?? "")), expected)) {
       const message =
         "failed to serve the request: the token is missing or wrong; send QUORATECTL_API_TOKEN in the header Quorate-Token";
       throw new RequestError(401, "UNAUTHENTICATED", message);

@@ -44,8 +44,8 @@ export interface Route<Query = unknown, Body = unknown> {
   readonly isStream?: boolean;
   /** Whether the route frees resources, and so is served beyond the limit on requests. */
   readonly isUnlimited?: boolean;
-  /** Returns the JSON of the response, or `undefined` if it has written to `outgoing` itself. */
-  handle(context: RouteContext<Query, Body>): Promise<object | undefined>;
+  /** Returns the value of the response, its line of JSON, or `undefined` if it has written to `outgoing` itself. */
+  handle(context: RouteContext<Query, Body>): Promise<object | string | undefined>;
 }
 
 /** Infers the types of the handler's arguments from the schemas. */

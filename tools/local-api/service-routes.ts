@@ -26,7 +26,8 @@ const instanceSchema = z.object({
 
 interface Listing {
   readonly version: string;
-  readonly instances: readonly z.infer<typeof instanceSchema>[];
+  /** The instances, encoded once for all lookups. */
+  readonly json: string;
 }
 
 /** A resolver replaces its list on each change. */
@@ -35,10 +36,13 @@ const listings = new WeakMap<Resolver["endpoints"], Listing>();
 /** The version depends only on the content, so it stays valid when the resolver is replaced. */
 const listingOf = ({ endpoints }: Resolver): Listing =>
   listings.getOrInsertComputed(endpoints, () => {
-    const instances = endpoints.map(({ id, address, host, port, ports, zone, weight, metadata }) => {
-      return { id, address, host, port, ports: Object.fromEntries(ports), zone, weight, metadata };
-    });
-    return { version: hash("sha256", jsonLine(instances)).slice(0, 16), instances };
+    const instances = endpoints.map(
+      ({ id, address, host, port, ports, zone, weight, metadata }): z.infer<typeof instanceSchema> => {
+        return { id, address, host, port, ports: Object.fromEntries(ports), zone, weight, metadata };
+      },
+    );
+    const json = jsonLine(instances).trimEnd();
+    return { version: hash("sha256", json).slice(0, 16), json };
   });
 
 async function untilChange(
@@ -104,9 +108,9 @@ export const serviceRoutes: readonly Route[] = [
       const [{ clock }, { after, wait }] = [context.client, context.query];
       for (const endMs = clock.nowMs() + wait; ;) {
         const resolver = await services.resolve(params["name"]!, signal);
-        const listing = listingOf(resolver);
-        if (listing.version !== after || clock.nowMs() >= endMs)
-          return { ...listing, staleMs: Math.round(resolver.staleForMs()) };
+        const { version, json } = listingOf(resolver);
+        if (version !== after || clock.nowMs() >= endMs)
+          return `{"version":"${version}","instances":${json},"staleMs":${JSON.stringify(Math.round(resolver.staleForMs()))}}\n`;
         await untilChange(context, resolver, endMs - clock.nowMs(), signal);
       }
     },
