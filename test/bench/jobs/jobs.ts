@@ -18,6 +18,7 @@ export const jobsUsage = `Usage: npm run bench -- jobs [options]
 Measures discovery, configuration and locks from new Node.js processes, on three warm members of each system.
   --delay MS      adds this to each round trip on every link; needs root, Go and iproute2
   --leader-only   connects every client to the leader; by default, clients use the members in turn
+  --warm-clients N  each client process runs its job for N seconds before it is measured; default 0
 ${comparisonUsage(jobSystems)}
 Rows: ${rowNames.join(" ")}
 `;
@@ -33,7 +34,12 @@ const maxWarmUpMs = 90_000;
 const orders = { leader: [0, 1, 2], followers: [1, 2, 0], "follower-leader": [2, 0, 1] } as const;
 
 export async function runJobs(args: readonly string[]): Promise<number> {
-  const flags = parseFlags(args, { ...comparisonFlags, delay: { type: "string" }, "leader-only": { type: "boolean" } });
+  const flags = parseFlags(args, {
+    ...comparisonFlags,
+    delay: { type: "string" },
+    "leader-only": { type: "boolean" },
+    "warm-clients": { type: "string" },
+  });
   const options = comparisonOf(flags, jobSystems);
   if (options.help) {
     process.stdout.write(jobsUsage);
@@ -42,6 +48,7 @@ export async function runJobs(args: readonly string[]): Promise<number> {
   const selected = selectionOf("rows", options.rows, rowNames);
   if (options.delay !== undefined && !isDelayed)
     return runDelayed(numberOf("delay", options.delay, 0), options.systems, args);
+  const warmUpMs = 1000 * numberOf("warm-clients", flags["warm-clients"] ?? "0", 0);
   const slices = Object.entries<readonly number[]>(options["leader-only"] ? { leader: [0] } : orders);
   await using systems = new Systems(`a round trip of ${(await measureRoundTripMs()).toFixed(2)} ms`);
   await systems.start(options.systems, options);
@@ -51,7 +58,7 @@ export async function runJobs(args: readonly string[]): Promise<number> {
     // The first slice is discarded: a JIT compiler still adapts to each row when it first meets it alone.
     for (const server of options.systems) await measure(systems, server, [row], sliceMs, slices.at(-1)![1]);
     for (let run = 0; run < options.runs; run++)
-      await measureRun(systems, row, inOrderOfRun(options.systems, run), slices);
+      await measureRun(systems, row, inOrderOfRun(options.systems, run), slices, warmUpMs);
   }
   const shown = rows.filter(({ name }) => selected.includes(name));
   systems.report(formatResults(systems.results, shown), options.out);
@@ -64,11 +71,12 @@ async function measureRun(
   row: string,
   servers: readonly SystemName[],
   slices: readonly (readonly [name: string, members: readonly number[]])[],
+  warmUpMs: number,
 ): Promise<void> {
   const figures = new Map<SystemName, { [slice: string]: number }>();
   for (const [slice, members] of slices) {
     for (const server of servers) {
-      const [figure] = await measure(systems, server, [row], sliceMs, members);
+      const [figure] = await measure(systems, server, [row], sliceMs, members, warmUpMs);
       if (figure !== undefined) figures.set(server, { ...figures.get(server), [slice]: figure });
     }
   }
@@ -110,6 +118,7 @@ async function measure(
   names: string[],
   durationMs: number,
   members: readonly number[],
+  warmUpMs = 0,
 ): Promise<number[]> {
   const rowNames = rows.filter((row) => names.includes(row.name) && isSupported(row, system)).map(({ name }) => name);
   if (rowNames.length === 0) return [];
@@ -117,6 +126,7 @@ async function measure(
     rowNames,
     durationMs,
     members,
+    warmUpMs,
   });
 }
 

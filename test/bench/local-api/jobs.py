@@ -1,8 +1,9 @@
 """Times jobs from Python through the local API of `quorate run`, or through Consul's agent. Prints medians in ms as JSON.
 
-Usage: jobs.py quorate|consul WRITER_URL [AGENT_URL]
+Usage: jobs.py quorate|consul WRITER_URL AGENT_URL LOAD_SECONDS
 
-Each request has a new connection, as with urllib. A setting is written to a server, and read through the agent.
+Each request has a new connection, as with urllib. A setting is written to a server, and read through the agent. Before they
+are timed, the jobs run without pauses for LOAD_SECONDS.
 """
 
 import json
@@ -17,8 +18,7 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from urllib.request import Request, urlopen
 
 ROUNDS = 60
-system, writer_url = sys.argv[1:3]
-agent_url = sys.argv[3] if system == "consul" else os.environ["QUORATECTL_API_URL"]
+system, writer_url, agent_url, load_seconds = sys.argv[1:]
 name = f"job-{os.getpid()}"
 
 
@@ -134,6 +134,12 @@ def look_up(_):
 threading.Thread(target=follow, daemon=True).start()
 while seen.get(timeout=60) != 0:
     pass
+load_end = time.monotonic() + float(load_seconds)
+number = ROUNDS
+while time.monotonic() < load_end:
+    number += 1
+    for job in (store.lock, look_up, change):
+        job(number)
 figures = {"lock": median_ms(store.lock), "lookup": median_ms(look_up), "setting": median_ms(change)}
 figures["direct"] = median_ms(lambda _: call("GET", f"http://127.0.0.1:{servers[0].server_port}/"))
 if system == "quorate":

@@ -17,10 +17,11 @@ import { startMembers } from "../systems/etcd-api.ts";
 import { type Access, type Site, serverOptions } from "../systems/system.ts";
 import { quorateTarget } from "../target.ts";
 
-export const localApiUsage = `Usage: npm run bench -- local-api [--runs N]
+export const localApiUsage = `Usage: npm run bench -- local-api [--runs N] [--warm-up SECONDS]
 
 Times a lock, a lookup, a change of a setting and a call by name from Python. Each system has three servers, and one process
-beside the program. They take turns for N runs (default 7), after two that are discarded.
+beside the program. They take turns for N runs (default 7), after two that are discarded. In the first of those,
+each system is under load for SECONDS (default 20). With 0, V8 has optimized neither the members nor the agent.
 `;
 
 const titles = {
@@ -82,20 +83,29 @@ async function startConsulAgent({ endpoint, directory }: Access, { workDir, star
   return { pid: agent.pid, url: `http://127.0.0.1:${http}`, writerUrl: endpoint };
 }
 
-async function measure(system: string, { pid, url, writerUrl }: Agent): Promise<{ readonly [row: string]: number }> {
-  const env = { ...process.env, QUORATECTL_API_URL: url, QUORATECTL_API_TOKEN: token, no_proxy: "*" };
-  const args = [join(import.meta.dirname, "jobs.py"), system, writerUrl, url];
-  const { stdout } = await mustRun("python3", args, { env, timeoutMs: 120_000 });
+async function measure(
+  system: string,
+  { pid, url, writerUrl }: Agent,
+  loadSeconds: number,
+): Promise<{ readonly [row: string]: number }> {
+  const env = { ...process.env, QUORATECTL_API_TOKEN: token, no_proxy: "*" };
+  const args = [join(import.meta.dirname, "jobs.py"), system, writerUrl, url, `${loadSeconds}`];
+  const { stdout } = await mustRun("python3", args, { env, timeoutMs: 120_000 + 1000 * loadSeconds });
   return { ...JSON.parse(stdout), memory: anonymousMemoryBytes(pid) / 2 ** 20 };
 }
 
 export async function runLocalApi(args: readonly string[]): Promise<number> {
-  const flags = parseFlags(args, { runs: { type: "string" }, help: { type: "boolean" } });
+  const flags = parseFlags(args, {
+    runs: { type: "string" },
+    "warm-up": { type: "string" },
+    help: { type: "boolean" },
+  });
   if (flags.help) {
     process.stdout.write(localApiUsage);
     return 0;
   }
   const runs = numberOf("runs", flags.runs ?? "7", 1);
+  const loadSeconds = numberOf("warm-up", flags["warm-up"] ?? "20", 0);
   using directory = scopedTempDir();
   const site: Site = { workDir: directory.path, started: [] };
   await using _servers = {
@@ -111,7 +121,7 @@ export async function runLocalApi(args: readonly string[]): Promise<number> {
   };
   for (let run = 0; run < warmUpRuns + runs; run++)
     for (const system of inOrderOfRun(["quorate", "consul"] as const, run))
-      samples[system].push(await measure(system, agents[system]));
+      samples[system].push(await measure(system, agents[system], run === 0 ? loadSeconds : 0));
   const lines = Object.entries(titles).map(([row, title]) => {
     const [ours, theirs] = Object.values(samples).map((all) =>
       median(all.slice(warmUpRuns).map((figures) => figures[row] ?? Number.NaN)),
