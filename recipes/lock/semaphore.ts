@@ -21,8 +21,13 @@ import type { LockOptions } from "./mutex.ts";
 
 /** Options of {@link Semaphore}. */
 export interface SemaphoreOptions extends LockOptions {
-  /** Maximum number of concurrent holders, from 1 to 2^31 - 1. Must be the same for all users of the semaphore. */
-  readonly permits: number;
+  /**
+   * Maximum number of concurrent holders, from 1 to 2^31 - 1. A number must be the same for all users of the semaphore.
+   *
+   * Pass a function if the limit changes at run time. Each acquisition calls it, and keeps that limit while it waits and
+   * holds. Users that pass a function may differ, and the largest limit in use then bounds the holders.
+   */
+  readonly permits: number | (() => number);
   /**
    * The limit of the instances that are being replaced. Set it to change the limit in a rolling deploy: old and new
    * instances then share the semaphore, and each applies its own limit.
@@ -40,7 +45,8 @@ const maxPermits = 2 ** 31 - 1;
  * Like a lock, a permit expires with its session. A paused holder may still be running after its permit has passed to a
  * waiter, so the limit can be exceeded briefly. Use {@link HeldLock.commit} for writes that must not happen then.
  *
- * Acquisition rejects with `CONFLICT` if the current holders or waiters have a different limit. An unused semaphore has no keys.
+ * Acquisition rejects with `CONFLICT` if the current holders or waiters have a different limit, unless both limits are
+ * functions. An unused semaphore has no keys.
  *
  * @example
  * const exports = new Semaphore(client, "semaphores/exports", { permits: 3 });
@@ -49,25 +55,32 @@ const maxPermits = 2 ** 31 - 1;
  * }, { timeout: "1m" });
  */
 export class Semaphore extends Lockable {
-  /** Maximum number of concurrent holders. */
-  readonly permits: number;
-  readonly #limit: PermitLimit;
+  readonly #permits: SemaphoreOptions["permits"];
+  readonly #previousPermits: number | undefined;
   readonly #sessions: Sessions;
   readonly #label: string | undefined;
 
   /**
    * Sends no requests.
    *
-   * @throws {InvalidArgumentError} `permits` is not a positive 32-bit integer.
+   * @throws {InvalidArgumentError} `permits` is not a positive 32-bit integer. If a function returns such a value, the
+   *   acquisition rejects.
    */
   constructor(client: Client, name: string, options: SemaphoreOptions) {
     super(name);
     checkOptions(options, ["permits", "previousPermits", "session", "label"], "Semaphore");
-    this.permits = checkedPermits(options?.permits, "permits");
+    this.#permits =
+      typeof options?.permits === "function" ? options.permits : checkedPermits(options?.permits, "permits");
     if (options.previousPermits !== undefined) checkedPermits(options.previousPermits, "previousPermits");
-    this.#limit = { permits: this.permits, previousPermits: options.previousPermits };
+    this.#previousPermits = options.previousPermits;
     this.#sessions = sessionsOf(client, options.session);
     this.#label = options.label;
+  }
+
+  /** Maximum number of concurrent holders, for an acquisition that begins now. */
+  get permits(): number {
+    const permits = this.#permits;
+    return typeof permits === "function" ? checkedPermits(permits(), "result of permits") : permits;
   }
 
   /** Returns the holders and the waiters without joining the queue. */
@@ -93,6 +106,8 @@ export class Semaphore extends Lockable {
   protected claim(): Claim {
     const { name, permits } = this;
     const { client } = this.#sessions;
+    const isVariable = typeof this.#permits === "function" || undefined;
+    const limit: PermitLimit = { permits, previousPermits: this.#previousPermits, isVariable };
     return {
       kind: "permit",
       name,
@@ -104,14 +119,14 @@ export class Semaphore extends Lockable {
           waiters: { prefix: permitsPrefix(name) },
           isWaiter: (info) => isPermit(name, info),
           capacity: permits,
-          checkWaiters: (keys) => this.#checkLimits(keys),
+          checkWaiters: (keys) => this.#checkLimits(limit, keys),
         },
         otherKinds: otherKindsOf(name, "permit"),
       }),
       // A local caller with another limit must reach the server, which shows the conflict.
       localLimit: { name: `${name}/holders/${permits}/`, count: permits },
-      value: () => describeHolder(client, this.#label, this.#limit),
-      prepare: (session, deadline) => this.#checkBeforeJoining(session, deadline),
+      value: () => describeHolder(client, this.#label, limit),
+      prepare: (session, deadline) => this.#checkBeforeJoining(limit, session, deadline),
     };
   }
 
@@ -119,21 +134,22 @@ export class Semaphore extends Lockable {
    * Joining checks the limits too, but by then the key of a misconfigured caller exists, and would make correct callers
    * behind it fail.
    */
-  async #checkBeforeJoining(session: Session, deadline: WaitDeadline): Promise<void> {
+  async #checkBeforeJoining(limit: PermitLimit, session: Session, deadline: WaitDeadline): Promise<void> {
     const read = this.#sessions.client.txn().then(readOldest({ prefix: permitsPrefix(this.name) }));
     const { responses } = await retryInSession(session, deadline, (signal) => read.commit({ signal }));
-    this.#checkLimits(responses[0]!.items);
+    this.#checkLimits(limit, responses[0]!.items);
   }
 
   /** If contenders disagreed, there could be more holders than some of them allow. */
-  #checkLimits(keys: readonly KeyValue<Uint8Array>[]): void {
+  #checkLimits(limit: PermitLimit, keys: readonly KeyValue<Uint8Array>[]): void {
     for (const kv of keys) {
       const other = isPermit(this.name, kv) ? decodeLimit(kv.value) : undefined;
-      if (other === undefined || areCompatible(this.#limit, other)) continue;
+      if (other === undefined || areCompatible(limit, other)) continue;
       throw new QuorateError(
         "CONFLICT",
-        `semaphore ${this.name} has ${other.permits} permits, not ${this.permits}: ` +
-          `to change the limit while it is in use, pass previousPermits: ${other.permits}`,
+        `semaphore ${this.name} has ${other.permits} permits, not ${limit.permits}: ` +
+          `to change the limit while it is in use, pass previousPermits: ${other.permits}, ` +
+          "or pass a function as permits in every program that uses it",
       );
     }
   }

@@ -7,10 +7,13 @@ export interface PermitLimit {
   readonly permits: number;
   /** Another limit that this contender accepts, during a rolling deploy. */
   readonly previousPermits: number | undefined;
+  /** Whether its limit changes at run time. It then accepts any limit of a contender that says the same. */
+  readonly isVariable: true | undefined;
 }
 
 /** Whether two contenders may share a semaphore. */
 export const areCompatible = (a: PermitLimit, b: PermitLimit): boolean =>
+  (a.isVariable === true && b.isVariable === true) ||
   [a.permits, a.previousPermits].some(
     (count) => count !== undefined && (count === b.permits || count === b.previousPermits),
   );
@@ -19,7 +22,11 @@ const decoder = new TextDecoder();
 
 /** Returns `undefined` for a contender of another library, which stores no limit in its key. */
 export function decodeLimit(value: Uint8Array): PermitLimit | undefined {
-  const { permits, previousPermits } = parseFields(decoder.decode(value));
+  const { permits, previousPermits, isVariable } = parseFields(decoder.decode(value));
   if (typeof permits !== "number" || !Number.isInteger(permits) || permits < 1) return undefined;
-  return { permits, previousPermits: typeof previousPermits === "number" ? previousPermits : undefined };
+  return {
+    permits,
+    previousPermits: typeof previousPermits === "number" ? previousPermits : undefined,
+    isVariable: isVariable === true || undefined,
+  };
 }

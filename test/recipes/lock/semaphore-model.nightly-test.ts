@@ -72,6 +72,42 @@ eachTarget((world) => {
     });
   }
 
+  test("limits that change at run time never conflict, and the largest in use bounds the holders", async () => {
+    const random = createRandom(seedFromEnvironment()).fork("variable limits");
+    const name = `${world.prefix()}semaphore`;
+    const holders = new Set<{ readonly limit: number }>();
+    const work = async (): Promise<void> => {
+      const client = await world.connect();
+      let limit = 1;
+      const semaphore = new Semaphore(client, name, { permits: () => limit });
+      for (let round = 0; round < 12; round++) {
+        const holder = { limit: (limit = 1 + random.below(4)) };
+        await semaphore.runExclusive(async () => {
+          assert(holders.add(holder).size <= Math.max(...[...holders].map((each) => each.limit)));
+          await client.kv.get(name);
+          holders.delete(holder);
+        });
+      }
+    };
+    await Promise.all(Array.from({ length: 6 }, work));
+  });
+
+  test("a limit that changes applies to the next acquisition, but never overrides a fixed one", async () => {
+    const [client, name] = [await world.connect(), `${world.prefix()}semaphore`];
+    let limit = 1;
+    const semaphore = new Semaphore(client, name, { permits: () => limit });
+    await using _first = await semaphore.acquire();
+    assert.equal(await semaphore.tryAcquire(), undefined);
+    limit = 2;
+    await (await semaphore.acquire()).release();
+    await assert.rejects(new Semaphore(client, name, { permits: 2 }).acquire(), { code: "CONFLICT" });
+    await using _fixed = await new Semaphore(client, name, { permits: 2, previousPermits: 1 }).acquire();
+    limit = 3;
+    await assert.rejects(semaphore.acquire(), { code: "CONFLICT" });
+    limit = 0;
+    await assert.rejects(semaphore.acquire(), { code: "INVALID_ARGUMENT", message: /result of permits/ });
+  });
+
   test("callers with a higher limit are rejected however many of them join at once", async () => {
     const [client, name] = [await world.connect(), `${world.prefix()}semaphore`];
     const limits = [2, ...Array.from({ length: 30 }, () => 100)];
