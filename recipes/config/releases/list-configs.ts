@@ -2,16 +2,19 @@
 
 import type { CallOptions, Client, KeyInfo, KeyRange } from "../../../sdk/index.ts";
 import { checkOptions } from "../../../sdk/internal/options.ts";
+import { readVerifiedUsers } from "../../internal/authorship.ts";
 import { checkClient } from "../../internal/check-client.ts";
 import { retryRead, type WaitDeadline, waitForCluster } from "../../internal/waiting.ts";
 import {
   type Current,
   codecs,
   currentSuffix,
+  type HistoryEntry,
   historyEntryOf,
   infoOf,
   ReleaseKeys,
   revocableVersion,
+  versionKey,
   withoutFailed,
 } from "./release-layout.ts";
 import type { ReleaseInfo } from "./release-types.ts";
@@ -50,13 +53,29 @@ export async function listConfigs(
       const { stable, canary } = isValidName
         ? await afterRollbacks(client, new ReleaseKeys(name), stored.value, deadline)
         : stored.value;
+      const verified = (entry: HistoryEntry): Promise<ReleaseInfo> | ReleaseInfo =>
+        isValidName ? withVerifiedUser(client, new ReleaseKeys(name), infoOf(entry), deadline) : infoOf(entry);
       configs.push({
         name,
-        stable: stable && infoOf(historyEntryOf(stable, "released")),
-        canary: canary && infoOf(historyEntryOf(canary.release, "canary")),
+        stable: stable && (await verified(historyEntryOf(stable, "released"))),
+        canary: canary && (await verified(historyEntryOf(canary.release, "canary"))),
       });
     }
     return configs;
+  });
+}
+
+function withVerifiedUser(
+  client: Client,
+  keys: ReleaseKeys,
+  info: ReleaseInfo,
+  deadline: WaitDeadline,
+): Promise<ReleaseInfo> {
+  return retryRead(deadline, async (signal) => {
+    const entries = await client.kv.keys(versionKey(keys.history, info.version), { signal });
+    const writes = entries.map(({ key, createRevision }) => ({ key, revision: createRevision }));
+    const userAt = await readVerifiedUsers(client, writes, signal);
+    return { ...info, ...userAt(writes[0]?.revision) };
   });
 }
 

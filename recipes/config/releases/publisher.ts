@@ -1,6 +1,7 @@
 // What all operations on the releases of one configuration share: access to its keys, its encryption keys, the author,
 // and the form of results and errors.
 import { hostname, userInfo } from "node:os";
+import { raceAbort } from "../../../lib/async/abort.ts";
 import { randomUuid } from "../../../lib/random.ts";
 import type { Clock } from "../../../lib/time/clock.ts";
 import { toMs } from "../../../sdk/for-recipes.ts";
@@ -24,6 +25,8 @@ export class Publisher {
   readonly keys: ReleaseKeys;
   readonly keyring: Keyring;
   readonly #author: string | undefined;
+  /** Read at the start of each operation, because a certificate can be replaced. */
+  #user: string | undefined;
 
   constructor(client: Client, name: string, options: ConfigReleasesOptions) {
     this.client = client;
@@ -33,15 +36,16 @@ export class Publisher {
     this.#author = options.author;
   }
 
-  get author(): string {
-    return this.#author ?? defaultAuthor();
+  get authorship(): Pick<StoredRelease, "author" | "user"> {
+    return { author: this.#author ?? this.#user ?? defaultAuthor(), user: this.#user };
   }
 
   /** Runs `work` with a store that retries its requests until `timeout` elapses or `signal` aborts. */
   withStore<T>({ timeout, signal }: CallOptions, work: (store: ReleaseStore) => Promise<T>): Promise<T> {
-    return waitForCluster(this.client, `configuration ${this.name}`, { timeout, signal }, (deadline) =>
-      work(new ReleaseStore(this.client, this.keys, deadline)),
-    );
+    return waitForCluster(this.client, `configuration ${this.name}`, { timeout, signal }, async (deadline) => {
+      this.#user = await raceAbort(this.client.readStatedUser(), deadline.signal);
+      return work(new ReleaseStore(this.client, this.keys, deadline));
+    });
   }
 
   draftContext(store: ReleaseStore, snapshot: DraftSnapshot): DraftContext {
@@ -73,7 +77,7 @@ export class Publisher {
     return {
       id: randomUuid(this.client.random),
       version: snapshot.latest + 1,
-      author: this.author,
+      ...this.authorship,
       time: new Date(this.client.clock.wallMs()).toISOString(),
       ...contentOf(draft),
       ...fields,
@@ -82,8 +86,7 @@ export class Publisher {
 
   throwIfCanary(verb: Verb, { current: { canary } }: Snapshot): void {
     if (canary === undefined) return;
-    const { version, author } = canary.release;
-    const cause = `the canary of version ${version} by ${author} is in progress`;
+    const cause = `the canary of version ${canary.release.version} by ${publisherText(canary.release)} is in progress`;
     throw this.error("CONFLICT", verb, `${cause}; finish it or roll it back`);
   }
 
@@ -98,7 +101,7 @@ export class Publisher {
   throwIfReplaced(verb: Verb, base: Base, snapshot: Snapshot): void {
     if (base.stableVersion !== stableVersionOf(snapshot)) {
       const { stable } = snapshot.current;
-      const found = stable ? `${stable.author} published version ${stable.version}` : "there is no release";
+      const found = stable ? `${publisherText(stable)} published version ${stable.version}` : "there is no release";
       const cause = `expected version ${base.stableVersion}, but ${found}`;
       throw this.error("CONFLICT", verb, `${cause}; review the difference and retry`);
     }
@@ -111,6 +114,10 @@ export class Publisher {
     return new QuorateError(code, `failed to ${verb} ${this.name}: ${cause}`);
   }
 }
+
+/** Names a publisher in a message, as it has stated itself. */
+export const publisherText = ({ author, user = author }: Pick<StoredRelease, "author" | "user">): string =>
+  user === author ? user : `${user} as ${author}`;
 
 /** The versions that a change builds on. */
 export interface Base {

@@ -4,6 +4,7 @@
 import { parseLimitedJson } from "../../../lib/text/json-fields.ts";
 import { type Codec, InvalidArgumentError } from "../../../sdk/index.ts";
 import { type ConfigTree, isTree, type Path } from "../../config/config-tree.ts";
+import { type Authorship, statedUser } from "../../internal/authorship.ts";
 import type { CanarySelector, ReleaseInfo } from "./release-types.ts";
 
 export const format = "quorate.config/1";
@@ -89,7 +90,7 @@ export const anyInstance = "";
 export const versionKey = (prefix: string, version: number): string => prefix + String(version).padStart(10, "0");
 
 /** The stored form of a `ReleaseInfo`. */
-export interface HistoryEntry extends Omit<ReleaseInfo, "publishedAt"> {
+export interface HistoryEntry extends Omit<ReleaseInfo, "publishedAt" | "isUserVerified"> {
   /** ISO 8601. */
   readonly time: string;
 }
@@ -326,10 +327,11 @@ export function withoutFailed(current: Current): Current {
 }
 
 export function historyEntryOf(release: StoredRelease, state: ReleaseInfo["state"], reason?: string): HistoryEntry {
-  const { version, author, time, message, restores } = release;
+  const { version, author, user, time, message, restores } = release;
   return {
     version,
     author,
+    ...statedUser(user),
     time,
     message,
     state,
@@ -338,7 +340,9 @@ export function historyEntryOf(release: StoredRelease, state: ReleaseInfo["state
   };
 }
 
-export const infoOf = ({ time, ...entry }: HistoryEntry): ReleaseInfo => ({ ...entry, publishedAt: new Date(time) });
+export function infoOf({ time, user, isUserVerified: _, ...entry }: HistoryEntry & Authorship): ReleaseInfo {
+  return { ...entry, ...statedUser(user), publishedAt: new Date(time) };
+}
 
 /** The range of the version keys under a prefix. It excludes the keys of a nested configuration, such as `NAME/history`. */
 export const versionRange = (prefix: string) => ({ from: `${prefix}0`, to: `${prefix}:` });

@@ -3,7 +3,7 @@
 import { ConfigError } from "../../config/config-error.ts";
 import { withRestoredSecrets } from "../../config/config-tree.ts";
 import { decideOldSecrets, findOldSecrets } from "./old-secrets.ts";
-import { type Base, type Publisher, readResult, unchangedResult } from "./publisher.ts";
+import { type Base, type Publisher, publisherText, readResult, unchangedResult } from "./publisher.ts";
 import { type Draft, draftStored, draftUndo, issueOf, selectEarlier } from "./release-draft.ts";
 import type { Current, EarlierRelease, StoredRelease } from "./release-layout.ts";
 import { asStored, type DraftSnapshot, infoIn, type Snapshot, stableVersionOf } from "./release-snapshot.ts";
@@ -15,8 +15,8 @@ const noRelease: EarlierRelease = { version: 0, values: {}, previous: 0 };
 
 /** Rolls back at the caller's request. */
 export function rollBack(publisher: Publisher, options: RollbackOptions): Promise<PublishResult> {
-  const reason = options.message || `requested by ${publisher.author}`;
   return publisher.withStore(options, async (store) => {
+    const reason = options.message || `requested by ${publisherText(publisher.authorship)}`;
     const read = () => store.readForDraft({ mayOmitReports: true });
     let snapshot = await read();
     const base: Base = { stableVersion: stableVersionOf(snapshot), latest: snapshot.latest };

@@ -5,7 +5,8 @@
 import { readFittingPage } from "../../../sdk/for-recipes.ts";
 import { type Client, type Compare, compare, type Op, type OpResults, op, QuorateError } from "../../../sdk/index.ts";
 import { PathPatterns } from "../../config/config-tree.ts";
-import { readTxn, retry, type WaitDeadline } from "../../internal/waiting.ts";
+import { readVerifiedUsers } from "../../internal/authorship.ts";
+import { readTxn, retry, retryRead, type WaitDeadline } from "../../internal/waiting.ts";
 import { noSecrets, remember, trim, withoutValues } from "./known-secrets.ts";
 import {
   type Canary,
@@ -160,7 +161,12 @@ export class ReleaseStore {
       op.list(versionRange(keys.history), options),
       ...stateReads(keys, sampledReports),
     );
-    const entries = items.flatMap(({ value }) => value ?? []).map(infoOf);
+    // Later steps of a rollout rewrite an entry, so only its creation is the publisher's.
+    const writes = items.map(({ key, createRevision }) => ({ key, revision: createRevision }));
+    const userAt = await retryRead(this.deadline, (signal) => readVerifiedUsers(this.#client, writes, signal));
+    const entries = items.flatMap(({ value, createRevision }) =>
+      value === undefined ? [] : [{ ...infoOf(value), ...userAt(createRevision) }],
+    );
     const stored = storedStateOf(keys, state);
     // The history helps to repair a malformed `current`, so it must not depend on it.
     if (stored.current?.value === undefined) return entries;

@@ -3,6 +3,7 @@ import type { CallOptions, Duration } from "../../../sdk/index.ts";
 import type { ConfigIssue } from "../../config/config-error.ts";
 import type { ConfigDifference } from "../../config/config-options.ts";
 import type { ConfigTree } from "../../config/config-tree.ts";
+import type { Authorship } from "../../internal/authorship.ts";
 
 /** Options of {@link ConfigReleases}. */
 export interface ConfigReleasesOptions {
@@ -12,15 +13,18 @@ export interface ConfigReleasesOptions {
    * comma-separated keys in the environment variable `QUORATECTL_ENCRYPTION_KEYS`, or none.
    */
   readonly encryptionKeys?: readonly string[] | undefined;
-  /** Recorded in each release. It is not authenticated. Default: `<OS user>@<hostname>`. */
+  /**
+   * A name to record in each release, beside the user of the client's credentials. It is not authenticated. Default: that
+   * user, or `<OS user>@<hostname>` if there is none.
+   */
   readonly author?: string | undefined;
 }
 
-/** An entry of the release history. */
-export interface ReleaseInfo {
+/** An entry of the release history. Only {@link ConfigReleases.history} and {@link listConfigs} verify its `user`. */
+export interface ReleaseInfo extends Authorship {
   /** Counts from 1 and is never reused. */
   readonly version: number;
-  /** Who published the release, as stated by the publisher. */
+  /** The name that the publisher has stated; see {@link ConfigReleasesOptions.author}. */
   readonly author: string;
   /** When it was published, by the publisher's clock. */
   readonly publishedAt: Date;

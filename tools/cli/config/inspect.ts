@@ -5,6 +5,7 @@ import {
   type ConfigIssue,
   ConfigReleases,
   type ConfigTree,
+  describeAuthor,
   findQuotedPath,
   formatYaml,
   listConfigs,
@@ -102,7 +103,8 @@ const list: Command = {
     });
     const rows = configs.map(({ name, stable, canary }) => {
       const latest = canary ?? stable;
-      return [name, stable?.version ?? "", canary?.version ?? "", timeText(latest?.publishedAt), latest?.author ?? ""];
+      const author = latest === undefined ? "" : describeAuthor(latest, latest.author);
+      return [name, stable?.version ?? "", canary?.version ?? "", timeText(latest?.publishedAt), author];
     });
     if (configs.length === 0) context.warn(`No configuration has a release. ${plainKeysHint(prefix || "PREFIX")}`);
     await print(context, configs, () => table(["Name", "Stable", "Canary", "Published", "Author"], rows));
@@ -201,6 +203,9 @@ const history = configCommand({
   name: "config history",
   usage: "<name>",
   summary: "Lists the releases of a configuration, newest first",
+  details:
+    "The author is the user that the server has recorded, followed by any --author. It is marked as stated if only " +
+    "the publisher says so: on etcd, while auth is disabled, and after a compaction.",
   flags: [flag.integer("limit", "Maximum number of releases; 0 for all", "20")],
   async run(context, name) {
     const limit = readCount(context, "limit") ?? Number(context.flags.integer("limit"));

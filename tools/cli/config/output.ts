@@ -1,7 +1,13 @@
 // Output of `quorate config`: text and tables on a terminal, JSON otherwise.
 
 import { shellQuotePositional } from "../../../lib/text/shell-quote.ts";
-import type { PublishResult, ReleaseDiff, ReleaseInfo, ReleaseStatus } from "../../../recipes/for-tools.ts";
+import {
+  describeAuthor,
+  type PublishResult,
+  type ReleaseDiff,
+  type ReleaseInfo,
+  type ReleaseStatus,
+} from "../../../recipes/for-tools.ts";
 import type { CommandContext } from "../client/context.ts";
 import { adviceWithFlags } from "../client/diagnosis-output.ts";
 import { withNpxPrefix } from "../npx-prefix.ts";
@@ -21,12 +27,12 @@ export const timeText = (time: Date | undefined): string =>
   time === undefined || Number.isNaN(time.getTime()) ? "" : shortTime(time.toISOString());
 
 export function historyText(history: readonly ReleaseInfo[]): string {
-  const rows = history.map(({ version, state, publishedAt, author, message }) => [
-    version,
-    state === "rolledBack" ? "rolled back" : state,
-    timeText(publishedAt),
-    author,
-    message,
+  const rows = history.map((release) => [
+    release.version,
+    release.state === "rolledBack" ? "rolled back" : release.state,
+    timeText(release.publishedAt),
+    describeAuthor(release, release.author),
+    release.message,
   ]);
   const reasons = history.flatMap(({ version, reason }) =>
     reason ? [`Version ${version} was rolled back: ${reason}`] : [],

@@ -35,7 +35,7 @@ import {
 import { diffText, resultText, suggestCommand } from "./output.ts";
 import { openSource, sourceChoices, sourceFlags } from "./source.ts";
 
-const authorFlag = flag.string("author", "Author to record; by default the name in --user, or user@host");
+const authorFlag = flag.string("author", "A name to record beside the user of the credentials");
 const baseVersionFlag = flag.integer("base-version", "Fail unless this is the stable version; 0 means none");
 const versionFlag = flag.integer("version", "Fail unless the canary has this version");
 /** A stalled instance must not block a script forever. */
@@ -60,7 +60,7 @@ const exitStatuses =
 
 async function openReleases(context: CommandContext, name: string): Promise<ConfigReleases> {
   const { flags } = context;
-  const author = flags.string("author") || flags.string("user").split(":")[0] || undefined;
+  const author = flags.string("author") || undefined;
   return new ConfigReleases(await context.client(), name, { author, encryptionKeys: readKeys(context) });
 }
 
