@@ -7,7 +7,7 @@ import { type CallOptions, type Client, op } from "../../sdk/index.ts";
 import { checkCallOptions, checkType } from "../../sdk/internal/options.ts";
 import { checkClient } from "../internal/check-client.ts";
 import { readFromCluster } from "../internal/waiting.ts";
-import { type JobInfo, readJob, type StoredJob } from "../jobs/job-info.ts";
+import { type JobInfo, readJob, type StoredJob, withVerifiedUsers } from "../jobs/job-info.ts";
 import { jobPrefix } from "../ownership/contenders.ts";
 import { findLocks, findLocksBelow, type LeaseScan, scanLeases } from "./lock-scan.ts";
 import { NameScan } from "./name-scan.ts";
@@ -48,7 +48,10 @@ export async function findRecordedJobs(
 /** Sorts the jobs by name, and leaves out the names that are none. */
 async function readJobs(client: Client, found: readonly string[], signal: AbortSignal): Promise<JobScan> {
   const names = [...new Set(found)].sort();
-  const read = (name: string): Promise<StoredJob | undefined> => readJob(client, name, signal).catch(ignoreDenial);
+  const read = (name: string): Promise<StoredJob | undefined> =>
+    readJob(client, name, signal)
+      .then((job) => job && withVerifiedUsers(client, job, signal))
+      .catch(ignoreDenial);
   const jobs = await mapConcurrently(names.slice(0, maxJobs), maxConcurrentRequests, read);
   return { jobs: jobs.filter((job) => job !== undefined), isTruncated: names.length > maxJobs };
 }

@@ -7,14 +7,15 @@ import type { Warn } from "../../sdk/internal/warn.ts";
 import { ListWatch } from "../internal/list-watch.ts";
 import { anySignal } from "../internal/waiting.ts";
 import { lenientText } from "../ownership/contenders.ts";
-import { controlPrefix, pauseKey, requestKey, resumedKey } from "./job-records.ts";
+import { controlPrefix, pauseKey, resumedKey } from "./job-records.ts";
+import { requestsAmong, type StoredRequest } from "./job-requests.ts";
 
 export class JobControls implements Disposable {
   readonly #name: string;
   readonly #keys = new RangeMirror((kv: KeyValue) => kv);
   readonly #watch: ListWatch<string>;
   #changed = new AbortController();
-  #handledRevision = 0n;
+  #handled: KeyValue | undefined;
   #onPaused: (() => void) | undefined;
 
   constructor(client: Client, name: string, warn: Warn) {
@@ -32,10 +33,11 @@ export class JobControls implements Disposable {
     return this.#keys.entries.has(pauseKey(this.#name));
   }
 
-  /** The key of a request that has not been handled. */
-  get request(): KeyValue | undefined {
-    const request = this.#keys.entries.get(requestKey(this.#name));
-    return request !== undefined && request.modRevision > this.#handledRevision ? request : undefined;
+  /** The oldest request, unless the watch has yet to show what became of it. Later ones must not overtake it. */
+  get request(): StoredRequest | undefined {
+    const [oldest] = requestsAmong(this.#name, this.#keys.entries.values());
+    const isHandled = oldest?.kv.key === this.#handled?.key && oldest?.kv.modRevision === this.#handled?.modRevision;
+    return isHandled ? undefined : oldest;
   }
 
   /** The revision at which a pause ended whose slots are still to be skipped, or `0n`. */
@@ -48,9 +50,9 @@ export class JobControls implements Disposable {
     return this.#changed.signal;
   }
 
-  /** The watch shows only later that the key has gone. */
-  onHandled({ modRevision }: KeyValue): void {
-    this.#handledRevision = modRevision;
+  /** The watch shows only later that the key has changed or gone. */
+  onHandled({ kv }: StoredRequest): void {
+    this.#handled = kv;
   }
 
   /** Waits until the job is known not to be paused. Returns `false` if `signal` aborts first. */

@@ -4,22 +4,28 @@
 //   <name>//job/control/pause    who paused the job, and its kind
 //   <name>//job/control/request  who asked for a run; the write that starts the run deletes it
 //   <name>//job/control/resumed  when the last pause of a schedule began and ended; the write that skips its slots deletes it
+//   <name>//job/control/slots/   requests for past slots; see job-requests.ts
+//   <name>//job/instances/       leased keys of the instances that have had to restart; see restart-marker.ts
 
 import { hostname } from "node:os";
 import { fieldsOf, parseFields } from "../../lib/text/json-fields.ts";
 import { jobFailingChannel, jobRunChannel } from "../diagnostics.ts";
+import { type Authorship, statedUser } from "../internal/authorship.ts";
 import { identifyError } from "../internal/describe-failure.ts";
 import { jobPrefix } from "../ownership/contenders.ts";
-import { toDate } from "./schedule-record.ts";
+import type { JobRequest } from "./job-requests.ts";
+import { toCount, toDate } from "./schedule-record.ts";
 import type { PausePeriod } from "./slot-cursor.ts";
 
 export const historyKey = (name: string): string => `${jobPrefix(name)}history`;
 export const controlPrefix = (name: string): string => `${jobPrefix(name)}control/`;
+export const instancesPrefix = (name: string): string => `${jobPrefix(name)}instances/`;
+export const slotsPrefix = (name: string): string => `${controlPrefix(name)}slots/`;
 export const pauseKey = (name: string): string => `${controlPrefix(name)}pause`;
 export const requestKey = (name: string): string => `${controlPrefix(name)}request`;
 export const resumedKey = (name: string): string => `${controlPrefix(name)}resumed`;
 
-/** Other keys under the prefix are not the job's. */
+/** Other keys under the prefix are not the job's, except the requests for past slots. */
 export const jobKeys = (name: string): readonly string[] => [
   historyKey(name),
   pauseKey(name),
@@ -30,14 +36,21 @@ export const jobKeys = (name: string): readonly string[] => [
 /** This process, as in {@link JobResult.by}. */
 export const processName = (): string => `${hostname()} ${process.pid}`;
 
-/** The field `controls` of a candidate that obeys the control keys. */
-export const controlsVersion = 1;
+/**
+ * The field `controls` of a candidate says which control keys it obeys. With `slots`, it also runs past slots, and names the
+ * request in a result.
+ */
+export const controlsVersions = { basic: 1, slots: 2 } as const;
 
 /** A run of a schedule, or of a singleton's task, that has ended. */
 export interface JobResult {
   /** As in {@link ScheduleRun.state}. A singleton records no run that its signal has ended. */
   readonly state: "done" | "failed" | "interrupted";
   readonly startedAt: Date;
+  /** As in {@link ScheduleContext.scheduledAt}; absent for a singleton, and if an earlier SDK recorded the run. */
+  readonly scheduledAt?: Date | undefined;
+  /** As in {@link ScheduleContext.attempt}; absent for a first attempt. */
+  readonly attempt?: number | undefined;
   /** `undefined` if its instance crashed or lost leadership. */
   readonly durationMs: number | undefined;
   /** When the next leader recorded the failure of a run that a crash or a shutdown had cut short. */
@@ -48,13 +61,15 @@ export interface JobResult {
   readonly requestedBy: string | undefined;
   /** The reason that they gave. */
   readonly reason?: string | undefined;
+  /** The request that the run belongs to. */
+  readonly request?: (Authorship & Pick<JobRequest, "id" | "from" | "to">) | undefined;
   /** What a failed run threw. The message is not stored, because it may contain a secret. */
   readonly error: { readonly name: string | undefined; readonly code: string | undefined } | undefined;
 }
 
 /** A pause, or a request for a run. */
-export interface JobOrder {
-  /** Who gave it, in their own words. */
+export interface JobOrder extends Authorship {
+  /** The name of who gave it, in their own words. It is not authenticated. */
   readonly by: string;
   /** When, by their clock; `undefined` if the key was written by hand. */
   readonly at: Date | undefined;
@@ -63,7 +78,10 @@ export interface JobOrder {
 
 export type JobKind = "schedule" | "singleton";
 
-export type RunStart = Pick<JobResult, "startedAt" | "by" | "requestedBy" | "reason">;
+export type RunStart = Pick<
+  JobResult,
+  "startedAt" | "scheduledAt" | "attempt" | "by" | "requestedBy" | "reason" | "request"
+>;
 
 export interface JobHistory {
   readonly kind: JobKind;
@@ -120,9 +138,24 @@ export function publishResult(name: string, history: JobHistory): void {
 const textOf = (value: unknown): string | undefined => (typeof value === "string" ? value : undefined);
 
 function toStart(value: unknown): RunStart | undefined {
-  const { startedAt, by, requestedBy, reason } = fieldsOf(value);
+  const { startedAt, scheduledAt, attempt, by, requestedBy, reason, request } = fieldsOf(value);
   const date = toDate(startedAt);
-  return date && { startedAt: date, by: textOf(by) ?? "", requestedBy: textOf(requestedBy), reason: textOf(reason) };
+  if (date === undefined) return undefined;
+  return {
+    startedAt: date,
+    scheduledAt: toDate(scheduledAt),
+    attempt: toCount(attempt),
+    by: textOf(by) ?? "",
+    requestedBy: textOf(requestedBy),
+    reason: textOf(reason),
+    request: toOrigin(request),
+  };
+}
+
+function toOrigin(value: unknown): JobResult["request"] {
+  const { id, from, to, user } = fieldsOf(value);
+  const isId = typeof id === "string" && /^\d{1,18}$/.test(id);
+  return isId ? { id, from: toDate(from), to: toDate(to), ...statedUser(user) } : undefined;
 }
 
 function toResult(value: unknown): JobResult | undefined {
@@ -166,6 +199,6 @@ export function decodePeriod(text: string): PausePeriod | undefined {
 
 /** Any value counts, so that `quorate put` can pause a job too. */
 export function decodeOrder(text: string): JobOrder {
-  const { by, at, reason } = parseFields(text);
-  return { by: textOf(by) ?? "unknown", at: toDate(at), reason: textOf(reason) };
+  const { by, at, reason, user } = parseFields(text);
+  return { by: textOf(by) ?? "unknown", at: toDate(at), reason: textOf(reason), ...statedUser(user) };
 }

@@ -15,7 +15,7 @@ import type { ScheduleRunner } from "./schedule-runner.ts";
 import { readSchedule, ScheduleStore } from "./schedule-store.ts";
 import { type ScheduledJob, sleepMs, type Term } from "./scheduled-job.ts";
 import type { SingletonContext } from "./singleton.ts";
-import { type LostRun, lostRequest, type Retry, unfinishedSlot } from "./unfinished-runs.ts";
+import { type LostRun, lostRequest, pendingRetry, type Retry, unfinishedSlot } from "./unfinished-runs.ts";
 
 /** How far in the future the last recorded slot may be before clock skew is reported. */
 const maxClockDifferenceMs = 60_000;
@@ -42,18 +42,21 @@ export class ScheduleLeader {
     const pauses = new PausedSlots(client, leadership, store, slots, controls);
     const term: Term = { context, store, controls, pauses, retry: await this.#recover(store), mustResign: false };
     await pauses.apply();
+    let isSlotsTurn = false;
     while (!signal.aborted) {
       if (closing.aborted) return await new Promise<void>((resolve) => onAbort(signal, resolve));
       this.#job.publishNext();
       // A change during the requests below must end the wait too.
       const { changed } = controls;
       if (pauses.isOutdated) await pauses.apply();
-      const slot = term.retry?.slot ?? slots.next();
+      const next = slots.next();
+      const slot = term.retry?.slot ?? next;
+      const dueAt = term.retry?.at ?? slot;
       const { position } = slots;
       // Otherwise the next leader would report these skipped slots again, or run them.
       if (position > positionOf(store.record)) await store.write({ record: { ...store.record, since: position } });
       if (!term.mustResign && controls.request === undefined)
-        await this.#waitUntil(slot, signal, placement.misplaced, changed);
+        await this.#waitUntil(this.#wakeTime(dueAt, next), signal, placement.misplaced, changed);
       if (signal.aborted) return;
       if (term.mustResign || placement.misplaced.aborted) {
         await store.write({ record: { ...store.record, handedOverAt: this.#job.now() } });
@@ -62,9 +65,22 @@ export class ScheduleLeader {
       // While this instance is stopping, the slot or the request stays due for the next leader.
       if (closing.aborted) continue;
       const { request } = controls;
-      if (request !== undefined) await this.#runner.runRequested(request, term);
-      else if (slot !== undefined && slot <= this.#job.now()) await this.#runUnlessPaused(slot, term);
+      const isDue = dueAt !== undefined && dueAt <= this.#job.now();
+      // Requests and slots take turns, so that a long range of past slots does not make the schedule miss new ones.
+      if (request !== undefined && !(isDue && isSlotsTurn && !controls.isPaused)) {
+        isSlotsTurn = true;
+        await this.#runner.runRequested(request, term);
+      } else if (isDue && slot !== undefined) {
+        isSlotsTurn = false;
+        await this.#runUnlessPaused(slot, term);
+      }
     }
+  }
+
+  /** The slots that pass during the backoff of a retry are skipped and reported as they do. */
+  #wakeTime(dueAt: Date | undefined, next: Date | undefined): Date | undefined {
+    if (dueAt === undefined || next === undefined || dueAt <= next) return dueAt;
+    return new Date(Math.min(dueAt.getTime(), this.#job.client.clock.wallMs() + sleepMs));
   }
 
   /** Reads the record, stores this instance's pattern, and continues where the previous leader stopped. */
@@ -115,9 +131,18 @@ export class ScheduleLeader {
     const request = lostRequest(store, this.#job.now());
     if (request !== undefined) await this.#reportLost(store, request);
     const last = unfinishedSlot(store, this.#job.retriesInterrupted, this.#job.now());
-    if (last === undefined || "slot" in last) return last;
+    if (last === undefined) return this.#resumeRetry(store);
+    if ("slot" in last) return last;
     await this.#reportLost(store, last);
     return undefined;
+  }
+
+  /** This instance may allow fewer attempts than its predecessor. The slot's failure has been reported already. */
+  async #resumeRetry(store: ScheduleStore): Promise<Retry | undefined> {
+    const retry = pendingRetry(store.record, this.#job.retry, this.#job.now());
+    if (retry?.at?.getTime() !== store.record.retryAt?.getTime())
+      await store.write({ record: { ...store.record, retryAt: retry?.at } });
+    return retry;
   }
 
   async #reportLost(store: ScheduleStore, { record, history, error, scheduledAt }: LostRun): Promise<void> {
@@ -135,6 +160,7 @@ export class ScheduleLeader {
       if (term.retry === undefined && this.#job.slots.position >= slot) return;
       if (this.#job.closing.aborted) return;
     }
+    if (term.controls.request !== undefined) return;
     await this.#waitUntil(new Date(this.#job.client.clock.wallMs() + sleepMs), term.context.signal, changed);
   }
 }

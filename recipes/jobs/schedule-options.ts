@@ -1,6 +1,6 @@
 // What the application gives to a schedule, and what a run gets.
 
-import type { Duration } from "../../sdk/index.ts";
+import type { Duration, RetryOptions } from "../../sdk/index.ts";
 import type { SingletonContext, SingletonOptions } from "./singleton.ts";
 
 /** Options of {@link startSchedule}. */
@@ -21,6 +21,13 @@ export interface ScheduleOptions extends SingletonOptions {
    */
   readonly missed?: "latest" | "all" | "none";
   /**
+   * Retries a slot whose run threw or exceeded `runTimeout`, with the same `scheduledAt`, up to `maxAttempts` attempts in
+   * all (default: 5). `backoff` (default: `"1s"`) doubles up to 1 hour. A pending retry survives a deploy, and waits for the
+   * end of a pause. Slots that become due meanwhile count as `missed`. Each failed attempt is a result and a `failure`. A
+   * requested run is never retried. Default: no retries; `{}` enables them.
+   */
+  readonly retry?: Pick<RetryOptions, "maxAttempts" | "backoff">;
+  /**
    * Whether to rerun a slot whose instance crashed, was partitioned or exceeded `gracePeriod` during the run. After three
    * crashes, among which a shutdown does not count, the slot is recorded as failed. Default: `false`, because that run may have
    * completed or may still be in progress. The next leader then records it as failed, and emits `failure` with the code `RUN_INTERRUPTED`.
@@ -38,8 +45,13 @@ export interface ScheduleOptions extends SingletonOptions {
 
 /** The argument of the job passed to {@link startSchedule}. */
 export interface ScheduleContext extends SingletonContext {
-  /** The scheduled time of this run, or the start of a requested one. It is unique, so it can serve as an idempotency key. */
+  /**
+   * The slot of this run, or the start of a requested run that has none. Only a retry or a request for a past slot repeats
+   * it, so it can serve as an idempotency key.
+   */
   readonly scheduledAt: Date;
+  /** Counts the attempts at this slot, from 1; see {@link ScheduleOptions.retry}. */
+  readonly attempt: number;
   /** Aborts when the run must stop: it exceeded `runTimeout`, leadership was lost, or the grace period of `close()` ended. */
   readonly signal: AbortSignal;
 }

@@ -27,6 +27,10 @@ export interface ScheduleRecord {
   readonly since: Date | undefined;
   /** How many earlier runs of the last slot ended without a record. */
   readonly crashes: number;
+  /** The number of the last attempt at the last slot; `undefined` for the first. */
+  readonly attempt: number | undefined;
+  /** When that slot, which has failed, is to be attempted again. */
+  readonly retryAt: Date | undefined;
   /** Whether the last run that ended exceeded `runTimeout`. */
   readonly timedOut: true | undefined;
   /** Whether the instance began to shut down during the run in progress. If the run never ends, that was no crash. */
@@ -43,13 +47,22 @@ export interface CandidateRecord {
   readonly ordinal: number;
   /** `undefined` if runs have no time limit. */
   readonly runTimeoutMs: number | undefined;
+  /** Whether it has `missed: "all"`, and so runs the slots of a pause by itself. */
+  readonly runsAllMissed: boolean;
 }
 
 /** Returns `undefined` for the value of any other contender. */
 export function decodeCandidate(text: string): CandidateRecord | undefined {
-  const { pattern, ordinal, runTimeoutMs } = (parseObject(text)["schedule"] ?? {}) as ReturnType<typeof parseObject>;
+  const { pattern, ordinal, runTimeoutMs, runsAllMissed } = (parseObject(text)["schedule"] ?? {}) as ReturnType<
+    typeof parseObject
+  >;
   if (typeof pattern !== "string" || typeof ordinal !== "number") return undefined;
-  return { pattern, ordinal, runTimeoutMs: typeof runTimeoutMs === "number" ? runTimeoutMs : undefined };
+  return {
+    pattern,
+    ordinal,
+    runTimeoutMs: typeof runTimeoutMs === "number" ? runTimeoutMs : undefined,
+    runsAllMissed: runsAllMissed === true,
+  };
 }
 
 /** Returns the time up to which every slot has been started or skipped. */
@@ -63,10 +76,15 @@ export function splitPattern(stored = ""): Record<"pattern" | "timeZone", string
 }
 
 /** Returns the first slot that was neither started nor skipped, or `undefined` if there is none or the pattern is invalid. */
-export function nextSlotOf(record: ScheduleRecord): Date | undefined {
-  const { pattern = "", timeZone = "" } = splitPattern(record.pattern);
+export const nextSlotOf = (record: ScheduleRecord): Date | undefined =>
+  slotsAfter(record.pattern, positionOf(record)).next().value;
+
+/** Yields the slots of a stored pattern that are later than `time`. An invalid pattern has none. */
+export function* slotsAfter(stored: string | undefined, time: Date): Generator<Date, undefined> {
+  const { pattern = "", timeZone = "" } = splitPattern(stored);
   try {
-    return createCron(pattern, timeZone).nextRun(positionOf(record)) ?? undefined;
+    const cron = createCron(pattern, timeZone);
+    for (let slot = cron.nextRun(time); slot !== null; slot = cron.nextRun(slot)) yield slot;
   } catch {
     return undefined;
   }
@@ -80,8 +98,9 @@ export function encodeRecord({ run, ...rest }: ScheduleRecord): string {
 
 /** Decodes a stored value. Unrelated data counts as an empty record, which the first leader overwrites. */
 export function decodeRecord(text: string | undefined): ScheduleRecord {
+  const fields = parseObject(text);
   const { slot, outcome, startedAt, finishedAt, by, pattern, since, crashes, timedOut, isClosing, handedOverAt } =
-    parseObject(text);
+    fields;
   const slotDate = toDate(slot);
   return {
     run: slotDate && {
@@ -94,6 +113,8 @@ export function decodeRecord(text: string | undefined): ScheduleRecord {
     pattern: typeof pattern === "string" ? pattern : undefined,
     since: toDate(since),
     crashes: typeof crashes === "number" ? crashes : 0,
+    attempt: toCount(fields["attempt"]),
+    retryAt: toDate(fields["retryAt"]),
     timedOut: timedOut === true ? true : undefined,
     isClosing: isClosing === true ? true : undefined,
     handedOverAt: toDate(handedOverAt),
@@ -107,6 +128,9 @@ function parseObject(text = "{}"): { readonly [field: string]: unknown } {
     return {};
   }
 }
+
+export const toCount = (value: unknown): number | undefined =>
+  typeof value === "number" && Number.isSafeInteger(value) && value > 0 ? value : undefined;
 
 export const toDate = (value: unknown): Date | undefined =>
   typeof value === "string" && !Number.isNaN(Date.parse(value)) ? new Date(value) : undefined;

@@ -3,14 +3,13 @@
 import { onAbort } from "../../lib/async/abort.ts";
 import { repeat } from "../../lib/time/timers.ts";
 import { createDeadlineSignal } from "../../sdk/for-recipes.ts";
-import { compare, type KeyValue, op } from "../../sdk/index.ts";
+import { compare } from "../../sdk/index.ts";
 import type { Leadership } from "../election/election.ts";
 import { identifyError } from "../internal/describe-failure.ts";
 import { type RunResult, runCallback } from "../internal/run-callback.ts";
 import type { RunMonitor } from "../internal/run-monitor.ts";
 import { anySignal } from "../internal/waiting.ts";
 import {
-  decodeOrder,
   type JobResult,
   pauseKey,
   processName,
@@ -19,10 +18,11 @@ import {
   resumedKey,
   withResult,
 } from "./job-records.ts";
-import type { ScheduleRun } from "./schedule-record.ts";
+import { consume, type StoredRequest } from "./job-requests.ts";
+import type { ScheduleRecord, ScheduleRun } from "./schedule-record.ts";
 import { type ScheduledJob, sleepMs, type Term } from "./scheduled-job.ts";
 import { abortReasonsOf } from "./singleton.ts";
-import { interruptionError } from "./unfinished-runs.ts";
+import { interruptionError, pendingRetry, startOf } from "./unfinished-runs.ts";
 
 export class ScheduleRunner {
   readonly #job: ScheduledJob;
@@ -44,7 +44,7 @@ export class ScheduleRunner {
     return this.#track(this.#runSlot(slot, term));
   }
 
-  runRequested(request: KeyValue, term: Term): Promise<void> {
+  runRequested(request: StoredRequest, term: Term): Promise<void> {
     return this.#track(this.#runRequested(request, term));
   }
 
@@ -55,21 +55,21 @@ export class ScheduleRunner {
 
   async #runSlot(slot: Date, term: Term): Promise<boolean> {
     const { store } = term;
-    const start = this.#startNow(undefined);
     const run: ScheduleRun = {
       scheduledAt: slot,
       state: "running",
-      startedAt: start.startedAt,
+      startedAt: this.#job.now(),
       finishedAt: undefined,
-      by: start.by,
+      by: processName(),
     };
-    const crashes = term.retry?.crashes ?? 0;
-    const record = { ...store.record, crashes, isClosing: undefined, handedOverAt: undefined, run };
+    const { crashes = 0, attempt = 1 } = term.retry ?? {};
+    const attempts = { crashes, attempt: attempt > 1 ? attempt : undefined, retryAt: undefined };
+    const record = { ...store.record, ...attempts, isClosing: undefined, handedOverAt: undefined, run };
     const conditions = [compare(pauseKey(this.#job.name)).missing(), compare(resumedKey(this.#job.name)).missing()];
     if (!(await store.write({ record, conditions }))) return false;
     term.retry = undefined;
     this.#job.slots.onStarted(slot);
-    await this.#execute(slot, start, term);
+    await this.#execute(slot, startOf(run, record), term);
     return true;
   }
 
@@ -77,23 +77,33 @@ export class ScheduleRunner {
    * The write that records the start consumes the request, so no leader runs it again. The schedule's position does not
    * change, so the run neither replaces a slot nor is repeated like one.
    */
-  async #runRequested(request: KeyValue, term: Term): Promise<void> {
+  async #runRequested(stored: StoredRequest, term: Term): Promise<void> {
     const { store, controls } = term;
-    const { by, reason } = decodeOrder(request.value);
-    const start = { ...this.#startNow(by), reason };
+    const { id, from, to, next, by, user, reason } = stored.request;
+    const startedAt = this.#job.now();
+    // Slots are whole seconds, and the time of a run without one must differ from each.
+    const scheduledAt = next ?? new Date(startedAt.getTime() + (startedAt.getTime() % 1000 === 0 ? 1 : 0));
+    const start = {
+      startedAt,
+      scheduledAt,
+      by: processName(),
+      requestedBy: by,
+      reason,
+      request: { id, from, to, user },
+    };
     const isStarted = await store.write({
       history: { ...store.history, requested: start },
-      conditions: [compare(request.key).modRevision("==", request.modRevision)],
-      ops: [op.delete(request.key)],
+      conditions: [compare(stored.kv.key).modRevision("==", stored.kv.modRevision)],
+      ops: [consume(stored)],
     });
-    controls.onHandled(request);
-    // Slots are whole seconds, and this time must differ from each.
-    const startMs = start.startedAt.getTime();
-    if (isStarted) await this.#execute(new Date(startMs % 1000 === 0 ? startMs + 1 : startMs), start, term);
+    controls.onHandled(stored);
+    if (isStarted) await this.#execute(scheduledAt, start, term);
   }
 
-  #startNow(requestedBy: string | undefined): RunStart {
-    return { startedAt: this.#job.now(), by: processName(), requestedBy };
+  /** Returns when the last slot, which has just failed, is attempted again, if it is. */
+  #retryTime({ attempt = 1 }: ScheduleRecord): Date | undefined {
+    const { client, retry } = this.#job;
+    return attempt < retry.maxAttempts ? new Date(client.clock.wallMs() + retry.retryMs(attempt)) : undefined;
   }
 
   /** Calls the job after its start has been recorded, and records its end. */
@@ -104,7 +114,7 @@ export class ScheduleRunner {
     const startMs = clock.nowMs();
     const isSlot = start.requestedBy === undefined;
     const untilNoted = isSlot ? this.#noteShutdown(term) : undefined;
-    const { settled, timeout } = await this.#callBody(slot, term);
+    const { settled, timeout } = await this.#callBody(slot, start.attempt ?? 1, term);
     const failure = settled?.status === "failed" ? settled : undefined;
     await untilNoted?.();
     // A job may react to its signal by returning, so a normal return does not show that it has finished.
@@ -120,9 +130,11 @@ export class ScheduleRunner {
       finishedAt: this.#job.now(),
       by: start.by,
     };
-    const slotFields = isSlot ? { run: end, isClosing: undefined } : {};
+    const retryAt = state === "failed" ? this.#retryTime(store.record) : undefined;
+    const slotFields = isSlot ? { run: end, retryAt, isClosing: undefined } : {};
     const record = { ...store.record, ...slotFields, timedOut: timeout !== undefined || undefined };
     await store.write({ record, history: withResult(store.history, result) });
+    if (isSlot) term.retry = pendingRetry(record, this.#job.retry, this.#job.now());
     // A run that timed out may have left work behind. Only a new leadership, with a new token, fences that work.
     term.mustResign = timeout !== undefined;
     publishResult(this.#job.name, store.history);
@@ -154,7 +166,7 @@ export class ScheduleRunner {
   }
 
   /** Calls the job and waits until it has settled or is abandoned. A timeout is reported at once, because it may never settle. */
-  async #callBody(slot: Date, { context, controls }: Term): Promise<RunResult<unknown>> {
+  async #callBody(slot: Date, attempt: number, { context, controls }: Term): Promise<RunResult<unknown>> {
     const { client, name, body, slots, runTimeoutMs, warn } = this.#job;
     const { signal, leadership } = context;
     // Reading the leader's signal checks the session deadline, and aborts this one through the listener below.
@@ -162,7 +174,7 @@ export class ScheduleRunner {
     // Slots are reported as they are skipped, not only when the run ends. Those of a pause are not reported at all.
     const hasPause = (): boolean => controls.isPaused || controls.resumedRevision > 0n;
     const skipping = repeat(client.clock, sleepMs, () => signal.aborted || hasPause() || slots.next());
-    const running = runCallback(() => body({ signal: own.signal, leadership, scheduledAt: slot }), {
+    const running = runCallback(() => body({ signal: own.signal, leadership, scheduledAt: slot, attempt }), {
       clock: client.clock,
       kind: "schedule",
       name,

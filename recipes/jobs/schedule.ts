@@ -2,7 +2,7 @@
 // finish, so that its successor knows where to continue.
 //   <name>           the last run and the pattern in effect; see schedule-record.ts
 //   <name>/<lease>   election candidates; see placement.ts for which of them leads
-//   <name>//job/     results, a pause and a requested run; see job-records.ts
+//   <name>//job/     results, a pause and requested runs; see job-records.ts
 
 import type { Cron } from "croner";
 import { safeEmit } from "../../lib/async/safe-emit.ts";
@@ -16,6 +16,7 @@ import { scheduleChannel } from "../diagnostics.ts";
 import { reasonOf } from "../errors.ts";
 import { emitFailure } from "../internal/callbacks.ts";
 import { checkClient } from "../internal/check-client.ts";
+import { toRetryPolicy } from "../internal/retry-policy.ts";
 import { toRunTimeoutMs } from "../internal/run-monitor.ts";
 import { waitForCompletion } from "../internal/waiting.ts";
 import { checkedName } from "../ownership/contenders.ts";
@@ -75,12 +76,23 @@ export class Schedule
     super();
     checkOptions(
       options,
-      ["timeZone", "missed", "retryInterrupted", "gracePeriod", "runTimeout", "session", "label", "restartDelay"],
+      [
+        "timeZone",
+        "missed",
+        "retry",
+        "retryInterrupted",
+        "gracePeriod",
+        "runTimeout",
+        "session",
+        "label",
+        "restartDelay",
+      ],
       "startSchedule",
     );
     const {
       timeZone = "UTC",
       missed = "latest",
+      retry = { maxAttempts: 1 },
       retryInterrupted = false,
       gracePeriod,
       runTimeout,
@@ -101,6 +113,7 @@ export class Schedule
       slots: new SlotCursor(client.clock, name, this.#cron, missed, this.#warn),
       body,
       runTimeoutMs: toRunTimeoutMs(runTimeout),
+      retry: toRetryPolicy(retry),
       retriesInterrupted: retryInterrupted,
       closing: this.#closeCalled.signal,
       warn: this.#warn,
@@ -122,7 +135,14 @@ export class Schedule
           stop: () => (this.#closing ??= this.#close(this.#gracePeriodMs ?? Number.POSITIVE_INFINITY)),
         },
         local: { pattern: job.pattern, isClosing: () => job.closing.aborted },
-        details: { schedule: { pattern: job.pattern, ordinal, runTimeoutMs } satisfies CandidateRecord },
+        details: {
+          schedule: {
+            pattern: job.pattern,
+            ordinal,
+            runTimeoutMs,
+            runsAllMissed: missed === "all",
+          } satisfies CandidateRecord,
+        },
       });
     } catch (error) {
       release();

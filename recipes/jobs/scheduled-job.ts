@@ -2,6 +2,7 @@
 
 import type { Client } from "../../sdk/index.ts";
 import type { Warn } from "../../sdk/internal/warn.ts";
+import type { RetryPolicy } from "../internal/retry-policy.ts";
 import type { JobControls } from "./job-controls.ts";
 import type { PausedSlots } from "./paused-slots.ts";
 import type { ScheduleContext } from "./schedule-options.ts";
@@ -19,6 +20,7 @@ export interface ScheduledJob {
   readonly slots: SlotCursor;
   readonly body: (context: ScheduleContext) => unknown;
   readonly runTimeoutMs: number;
+  readonly retry: RetryPolicy;
   readonly retriesInterrupted: boolean;
   /** Aborts when closing begins. A run in progress has its grace period from then on. */
   readonly closing: AbortSignal;
@@ -36,7 +38,7 @@ export interface Term {
   readonly store: ScheduleStore;
   readonly controls: JobControls;
   readonly pauses: PausedSlots;
-  /** A slot that the previous leader did not finish. */
+  /** A slot that has failed, or that the previous leader did not finish. No later slot starts before it. */
   retry: Retry | undefined;
   mustResign: boolean;
 }

@@ -22,10 +22,10 @@ import { cleanupTimeoutMs, waitForCompletion } from "../internal/waiting.ts";
 import type { RecipeOptions } from "../options.ts";
 import { describeHolder, lenientText } from "../ownership/contenders.ts";
 import { Session } from "../session/session.ts";
-import type { SessionInit } from "../session/session-source.ts";
+import { type SessionInit, sessionsOf } from "../session/session-source.ts";
 import { JobControls } from "./job-controls.ts";
 import {
-  controlsVersion,
+  controlsVersions,
   decodeHistory,
   emptyHistory,
   historyKey,
@@ -36,6 +36,7 @@ import {
   withResult,
 } from "./job-records.ts";
 import { addLocalJob, type LocalJob } from "./local-jobs.ts";
+import { RestartMarker } from "./restart-marker.ts";
 
 /**
  * State of a {@link Singleton} on this instance.
@@ -107,6 +108,7 @@ export class Singleton
   readonly #label: string | undefined;
   readonly #restartDelayMs: number;
   readonly #scheduler: Scheduler | undefined;
+  readonly #marker: RestartMarker;
   readonly #closing = new AbortController();
   readonly #running: Promise<void>;
   #state: SingletonState = "waiting";
@@ -126,6 +128,7 @@ export class Singleton
     this.#client = client;
     this.#election = new Election(client, name, { session: options.session });
     this.#warn = warnFor(client, "QuorateJobWarning", this);
+    this.#marker = new RestartMarker(sessionsOf(client, options.session), name, this.#warn);
     this.#body = body;
     this.#session = options.session;
     this.#label = options.label;
@@ -170,7 +173,7 @@ export class Singleton
   async #run(): Promise<void> {
     const { signal } = this.#closing;
     let lostSession: unknown;
-    const details = { ...(this.#scheduler?.details ?? { singleton: true }), controls: controlsVersion };
+    const details = { ...(this.#scheduler?.details ?? { singleton: true }), controls: controlsVersions.slots };
     if (jobFailingChannel.hasSubscribers) void this.#publishStoredFailures();
     for (let failures = 0; !signal.aborted;) {
       try {
@@ -197,6 +200,7 @@ export class Singleton
         backoffMs({ initialMs: this.#restartDelayMs, maxMs: maxRestartDelayMs }, failures + 1, noJitter),
       );
     }
+    await this.#marker.close();
     this.#report("closed");
     safeEmit(() => this.emit("close", lostSession));
   }
@@ -244,6 +248,8 @@ export class Singleton
     try {
       const guard = leadership.guard({ label: `job ${this.name}`, interrupt: deadlineSignal.abort });
       const settled = await guard.enter(run).finally(guard.end);
+      const isHandover = this.#scheduler !== undefined && settled?.status === "returned" && !signal.aborted;
+      if (!isHandover) this.#announceRestart(leadership);
       if (settled?.status === "failed") throw new BodyFailure(settled.error);
       return deadlineSignal.signal.aborted;
     } finally {
@@ -275,6 +281,7 @@ export class Singleton
       onStop: (listener) => onAbort(signal, listener),
       abortReasons: () => abortReasonsOf({ signal, leadership }),
     });
+    this.#announceRestart(leadership);
     const error = settled?.status === "failed" ? identifyError(settled.error) : undefined;
     if (error !== undefined || !signal.aborted) {
       const start = { startedAt, by: processName(), requestedBy: undefined };
@@ -282,6 +289,10 @@ export class Singleton
       await this.#record({ ...start, state: error === undefined ? "done" : "failed", durationMs, error }, leadership);
     }
     return settled;
+  }
+
+  #announceRestart({ value }: Leadership): void {
+    if (!this.#closing.signal.aborted && !this.#client.isClosing) this.#marker.show(value);
   }
 
   /** Makes one attempt, because the restart must not wait for it. */
@@ -300,7 +311,9 @@ export class Singleton
   }
 
   #reportFailure(error: unknown): void {
-    emitFailure(this, this.#warn, `job ${this.name} failed; restarting: ${reasonOf(error)}`, error);
+    // A process warning has no time of its own, by which to find it from a result.
+    const time = new Date(this.#client.clock.wallMs()).toISOString();
+    emitFailure(this, this.#warn, `job ${this.name} failed; restarting: ${reasonOf(error)} (at ${time})`, error);
   }
 
   #report(state: SingletonState): void {

@@ -2,8 +2,9 @@
 
 import { QuorateError } from "../../sdk/index.ts";
 import { identifyError } from "../internal/describe-failure.ts";
+import type { RetryPolicy } from "../internal/retry-policy.ts";
 import { type JobHistory, type JobResult, type RunStart, withResult } from "./job-records.ts";
-import type { ScheduleRecord } from "./schedule-record.ts";
+import type { ScheduleRecord, ScheduleRun } from "./schedule-record.ts";
 
 /** Crashes after which a slot is abandoned. A job that kills its process would otherwise kill every instance in turn. */
 const maxCrashes = 3;
@@ -12,6 +13,9 @@ const maxCrashes = 3;
 export interface Retry {
   readonly slot: Date;
   readonly crashes: number;
+  readonly attempt: number;
+  /** The end of the backoff after a failure. A run that was cut short is repeated at once. */
+  readonly at?: Date;
 }
 
 /** A run to report, and what to store, after which it no longer counts as unfinished. */
@@ -37,7 +41,12 @@ export function lostRequest({ record, history }: Stored, now: Date): LostRun | u
   const start = history.requested ?? stopped;
   if (start === undefined) return undefined;
   const error = interruptionError(describeEnd(start.by, start === stopped));
-  return { scheduledAt: start.startedAt, error, record, history: withFailure(history, start, error, now) };
+  return {
+    scheduledAt: start.scheduledAt ?? start.startedAt,
+    error,
+    record,
+    history: withFailure(history, start, error, now),
+  };
 }
 
 /** Returns what becomes of the last slot, if its run was cut short. A shutdown does not count among its crashes. */
@@ -46,7 +55,7 @@ export function unfinishedSlot({ record, history }: Stored, mayRetry: boolean, n
   if (run?.state !== "running" && run?.state !== "interrupted") return undefined;
   const isShutdown = run.state === "interrupted" || record.isClosing === true;
   const crashes = record.crashes + (isShutdown ? 0 : 1);
-  if (mayRetry && crashes < maxCrashes) return { slot: run.scheduledAt, crashes };
+  if (mayRetry && crashes < maxCrashes) return { slot: run.scheduledAt, crashes, attempt: record.attempt ?? 1 };
   const error = interruptionError(
     mayRetry
       ? `its instance crashed or lost leadership ${crashes} times. The slot is skipped`
@@ -57,8 +66,27 @@ export function unfinishedSlot({ record, history }: Stored, mayRetry: boolean, n
     scheduledAt: run.scheduledAt,
     error,
     record: { ...record, crashes, timedOut: undefined, isClosing: undefined, run: failed },
-    history: withFailure(history, { startedAt: run.startedAt, by: run.by, requestedBy: undefined }, error, now),
+    history: withFailure(history, startOf(run, record), error, now),
   };
+}
+
+export const startOf = ({ startedAt, scheduledAt, by }: ScheduleRun, { attempt }: ScheduleRecord): RunStart => ({
+  startedAt,
+  scheduledAt,
+  attempt,
+  by,
+  requestedBy: undefined,
+});
+
+/** Returns the retry that the record has pending, if this instance's policy allows it. A wrong clock cannot prolong its backoff. */
+export function pendingRetry(
+  { run, retryAt, crashes, attempt = 1 }: ScheduleRecord,
+  policy: RetryPolicy,
+  now: Date,
+): Retry | undefined {
+  if (run?.state !== "failed" || retryAt === undefined || attempt >= policy.maxAttempts) return undefined;
+  const at = new Date(Math.min(retryAt.getTime(), now.getTime() + policy.retryMs(attempt)));
+  return { slot: run.scheduledAt, crashes, attempt: attempt + 1, at };
 }
 
 /** The failure replaces the result `interrupted`, if the instance lived to record that. */

@@ -35,6 +35,19 @@ eachTarget((world) => {
     assert.deepEqual(run(program, world.server.endpoint), [0, "closed\n"]);
   });
 
+  test("without a logger, the warning about a failed job has the stack of its error", () => {
+    const program = `
+      function loadReport() { throw new TypeError("no \\u001b[2J data"); }
+      const job = startSingleton(client, "broken", loadReport, { restartDelay: "1h" });
+      job.on("state", (state) => state === "backoff" && job.close());`;
+    const [status, output] = run(program, world.server.endpoint);
+    assert.equal(status, 0);
+    assert.match(
+      String(output),
+      /job broken failed; .* \(at \d{4}-.*\nTypeError: no \\x1b\[2J data\n +at .*loadReport/,
+    );
+  });
+
   test("a callback with a runTimeout keeps the program alive until that has elapsed", () => {
     const program = `
       const hang = ({ signal }) => new Promise((resolve) => signal.addEventListener("abort", resolve));

@@ -17,6 +17,12 @@ import { Outcomes } from "./delivery.ts";
 /** Slots are whole seconds, and requested runs never are. */
 const isRequested = (timeMs: number): boolean => timeMs % 1000 !== 0;
 
+/** Each request for past slots has a range of its own, long before any slot that the schedule runs by itself. */
+const isPast = (timeMs: number): boolean => timeMs < 1e9;
+const rangeMs = 10_000;
+const maxAttempts = 3;
+const planned = new Error("a planned failure");
+
 /** A job may have no instance at the moment, and then perhaps no record either. */
 function ignoreRefusal(error: unknown): void {
   if (!(error instanceof QuorateError && ["NOT_FOUND", "FAILED_PRECONDITION"].includes(error.code))) throw error;
@@ -36,7 +42,67 @@ async function steer(app: App, by: string): Promise<void> {
   }
 }
 
-/** No slot starts during a pause, and no request starts twice. */
+/** Asks for ranges of past slots, and checks that each slot starts once, in order, unless it is withdrawn. */
+class PastSlots {
+  #ranges = 0;
+  /** The slots of the requests that were confirmed, and that nobody has tried to withdraw. */
+  readonly #owed = new Set<number>();
+
+  async request(app: App): Promise<void> {
+    const job = new JobHandle(app.client, "schedule");
+    const fromMs = ++this.#ranges * rangeMs;
+    const slots = Array.from({ length: 1 + app.random.below(3) }, (_, index) => fromMs + index * 1000);
+    await job.requestRun({ by: app.host, from: new Date(fromMs), to: new Date(slots.at(-1)!) });
+    if (app.random.below(4) > 0) {
+      for (const slot of slots) this.#owed.add(slot);
+      return;
+    }
+    const request = (await job.inspect())?.requests.find(({ from }) => from?.getTime() === fromMs);
+    if (request !== undefined) await job.withdraw(request.id);
+  }
+
+  verify(cluster: Parameters<Workload>[0]): void {
+    const starts = new Map<number, number>();
+    for (const text of valuesOf(cluster, historyKey("schedule"))) {
+      const start = decodeHistory(text)?.requested;
+      if (start?.request?.from === undefined) continue;
+      const [slotMs, startMs] = [start.scheduledAt!.getTime(), start.startedAt.getTime()];
+      assert.equal(starts.get(slotMs) ?? startMs, startMs, `the past slot ${slotMs} started twice`);
+      assert(slotMs % rangeMs === 0 || starts.has(slotMs - 1000), `the past slot ${slotMs} started out of order`);
+      starts.set(slotMs, startMs);
+    }
+    for (const slotMs of this.#owed) assert(starts.has(slotMs), `the past slot ${slotMs} never started`);
+  }
+}
+
+/** Checks that an attempt happens once, and only after the previous one has thrown. */
+class Attempts {
+  readonly started = new Set<string>();
+  readonly #failed = new Set<string>();
+  readonly #cluster: Parameters<Workload>[0];
+
+  constructor(cluster: Parameters<Workload>[0]) {
+    this.#cluster = cluster;
+  }
+
+  async run(slotMs: number, attempt: number, body: () => Promise<void>): Promise<void> {
+    const id = `${slotMs} ${attempt}`;
+    if (this.started.has(id)) this.#cluster.fail(`attempt ${attempt} at slot ${slotMs} was started twice`);
+    this.started.add(id);
+    if (attempt > 1) {
+      const isAllowed = attempt <= maxAttempts && !isPast(slotMs) && !isRequested(slotMs);
+      if (!isAllowed || !this.#failed.has(`${slotMs} ${attempt - 1}`))
+        this.#cluster.fail(`attempt ${attempt} at slot ${slotMs} is no retry of a failed slot`);
+      this.#cluster.world.note("slot retried");
+    }
+    await body().catch((error: unknown) => {
+      this.#failed.add(id);
+      throw error;
+    });
+  }
+}
+
+/** No slot or retry starts during a pause, and no request starts twice. */
 function verifyControls(cluster: Parameters<Workload>[0], requestedRuns: number): void {
   let isPaused = false;
   let lastSlotMs = 0;
@@ -47,14 +113,15 @@ function verifyControls(cluster: Parameters<Workload>[0], requestedRuns: number)
     if (keyValue.key === pauseKey("schedule")) isPaused = kind !== "delete";
     if (isPaused) cluster.world.note("job paused");
     if (keyValue.key === requestKey("schedule") && kind !== "delete") requests += 1;
-    const slotMs = keyValue.key === "schedule" ? decodeRecord(text).run?.scheduledAt.getTime() : undefined;
+    const { run, attempt = 1 } = decodeRecord(keyValue.key === "schedule" ? text : undefined);
+    const slotMs = run && run.scheduledAt.getTime() + attempt;
     assert(
       !isPaused || slotMs === undefined || slotMs === lastSlotMs,
       `a slot started during a pause, at revision ${revision}`,
     );
     lastSlotMs = slotMs ?? lastSlotMs;
     const start = keyValue.key === historyKey("schedule") ? decodeHistory(text)?.requested : undefined;
-    if (start === undefined) continue;
+    if (start === undefined || start.request?.from !== undefined) continue;
     const startMs = start.startedAt.getTime();
     assert.equal(
       starts.get(start.requestedBy) ?? startMs,
@@ -69,7 +136,8 @@ function verifyControls(cluster: Parameters<Workload>[0], requestedRuns: number)
 export const jobs: Workload = (cluster) => {
   const { note, scheduler } = cluster.world;
   const tasks = new Outcomes();
-  const slots = new Set<number>();
+  const attempts = new Attempts(cluster);
+  const pastSlots = new PastSlots();
   /** The leaderships that have a run in progress. */
   const busy = new Set<bigint>();
   const put = (app: App, key: string, value: string) => app.client.txn().then(op.put(`data/${key}`, value));
@@ -93,19 +161,20 @@ export const jobs: Workload = (cluster) => {
       app.client,
       "schedule",
       "* * * * * *",
-      async ({ scheduledAt: slot, leadership }) => {
-        if (slots.has(slot.getTime())) cluster.fail(`slot ${slot.toISOString()} was started twice`);
-        slots.add(slot.getTime());
-        if (busy.has(leadership.token)) cluster.fail(`the run for ${slot.toISOString()} began beside another`);
-        busy.add(leadership.token);
-        await app.dwell().finally(() => busy.delete(leadership.token));
-        if (isRequested(slot.getTime())) return note("request run");
-        await leadership.commit(put(app, "schedule", `${leadership.token} ${slot.getTime()}`));
-        note("slot run");
-      },
-      options,
+      ({ scheduledAt: slot, attempt, leadership }) =>
+        attempts.run(slot.getTime(), attempt, async () => {
+          if (busy.has(leadership.token)) cluster.fail(`the run for ${slot.toISOString()} began beside another`);
+          busy.add(leadership.token);
+          await app.dwell().finally(() => busy.delete(leadership.token));
+          if (app.random.below(4) === 0) throw planned;
+          if (isPast(slot.getTime())) return note("past slot run");
+          if (isRequested(slot.getTime())) return note("request run");
+          await leadership.commit(put(app, "schedule", `${leadership.token} ${slot.getTime() + attempt}`));
+          note("slot run");
+        }),
+      { ...options, retry: { maxAttempts, backoff: 200 } },
     );
-    const onFailure = (error: unknown) => isOutage(error) || cluster.fail("a job failed", error);
+    const onFailure = (error: unknown) => error === planned || isOutage(error) || cluster.fail("a job failed", error);
     log.on("failure", onFailure);
     ticks.on("failure", onFailure);
   }
@@ -114,6 +183,7 @@ export const jobs: Workload = (cluster) => {
     run(app) {
       startJobs(app);
       const steering = app.repeat(2500, () => steer(app, `${app.host} ${scheduler.nowMs}`));
+      const repairing = app.repeat(4000, () => pastSlots.request(app).catch(ignoreRefusal));
       const running = app.repeat(1500, async () => {
         const name = `once/${Math.floor(scheduler.nowMs / 2000)}`;
         await runOnce(
@@ -125,7 +195,7 @@ export const jobs: Workload = (cluster) => {
         tasks.told.set(name, "applied");
         note("once completed");
       });
-      return Promise.all([steering, running]);
+      return Promise.all([steering, repairing, running]);
     },
     async verify(app) {
       const { revision } = cluster.world.truth;
@@ -138,8 +208,9 @@ export const jobs: Workload = (cluster) => {
             changesOf(cluster, key).some((change) => change.revision > revision),
             `${key} is no longer written`,
           );
+        pastSlots.verify(cluster);
       });
-      verifyControls(cluster, [...slots].filter(isRequested).length);
+      verifyControls(cluster, [...attempts.started].filter((id) => isRequested(Number.parseInt(id, 10))).length);
       tasks.verify(valuesOf(cluster, "data/once"));
       // A leader's own delayed write may land after its later ones, but not after those of its successor.
       const runs = valuesOf(cluster, "data/schedule").map((run) => run.split(" ").map(Number) as [number, number]);
