@@ -1,26 +1,15 @@
-// `job list|show|run|pause|resume|delete`: shows and steers schedules and singletons.
+// `job list|show|run|withdraw|pause|resume|delete`: shows and steers schedules and singletons.
 
-import { X509Certificate } from "node:crypto";
-import { readFileSync } from "node:fs";
-import { hostname } from "node:os";
-import { JobHandle, listJobs } from "../../../recipes/for-tools.ts";
+import { listJobs } from "../../../recipes/for-tools.ts";
 import { isDenied } from "../../../sdk/for-recipes.ts";
-import { certificateNames } from "../../../server/transport/tls/certificate.ts";
 import { scanJobs } from "../../console/live/job-scan.ts";
 import type { Command } from "../client/command.ts";
 import { CommandError } from "../client/command-error.ts";
-import { readTls } from "../client/connect.ts";
 import type { CommandContext } from "../client/context.ts";
-import { flag } from "../flag.ts";
-import { jobJson, jobTable, jobText } from "../printers/jobs.ts";
+import { needsSupport, onJob, orderFlags, orderOf, report } from "../job/order.ts";
+import { run, withdraw } from "../job/requests.ts";
+import { jobJson, jobTable, jobText, requestText } from "../printers/jobs.ts";
 import { lines, print } from "../printers/report.ts";
-
-const needsSupport = "Fails, and names the instance, if one has an SDK that would ignore this.";
-
-const orderFlags = [
-  flag.string("reason", "Why; shown by job show"),
-  flag.string("by", "Who gives the order (default: the user of the credentials or $USER, and this host)"),
-];
 
 const list: Command = {
   name: "job list",
@@ -41,50 +30,16 @@ async function listReadable(context: CommandContext, startsWith: string): Return
   try {
     return await listJobs(client, { startsWith, ...context.callOptions });
   } catch (error) {
-    const user = isDenied(error) ? clusterUserOf(context) : "";
-    if (user === "") throw error;
+    const user = isDenied(error) ? await client.readStatedUser() : undefined;
+    if (user === undefined) throw error;
     const { jobs, isTruncated } = await scanJobs(client, user, new AbortController().signal);
     context.warn(`Listing only the jobs that user ${user} may read.`);
     return { jobs: jobs.filter(({ name }) => name.startsWith(startsWith)), isTruncated };
   }
 }
 
-/** Returns the user of the password or the certificate, or `""` if the credentials name none. */
-function clusterUserOf(context: CommandContext): string {
-  const login = context.flags.string("user").split(":")[0]!;
-  if (login !== "") return login;
-  const { cert, certFile } = readTls(context.flags, "") ?? {};
-  const pem = certFile === undefined ? cert : readFileSync(certFile);
-  return pem === undefined ? "" : certificateNames(new X509Certificate(pem)).commonName;
-}
-
-/** Declares a command whose one argument is the name of a job. */
-function onJob(
-  command: Omit<Command, "usage" | "run">,
-  run: (context: CommandContext, job: JobHandle) => Promise<void>,
-): Command {
-  return {
-    ...command,
-    usage: "<name>",
-    async run(context) {
-      const name = context.onlyArgument(`${command.name} requires one name: run quorate job list to see all jobs`);
-      await run(context, new JobHandle(await context.client(), name));
-    },
-  };
-}
-
-const report = (context: CommandContext, job: string, isChanged: boolean, text: string): Promise<void> =>
-  print(context, { job, isChanged }, () => lines([text]));
-
-function orderOf(context: CommandContext): Parameters<JobHandle["pause"]>[0] {
-  const { flags, callOptions } = context;
-  const user = clusterUserOf(context) || process.env["USER"] || process.env["USERNAME"];
-  const by = flags.string("by") || (user ? `${user}@${hostname()}` : hostname());
-  return { by, reason: flags.string("reason") || undefined, ...callOptions };
-}
-
 const show = onJob(
-  { name: "job show", summary: "Shows the instances, the pause and the last ten results of a job" },
+  { name: "job show", summary: "Shows the instances, the pause, the requests and the last ten results of a job" },
   async (context, handle) => {
     const { name } = handle;
     const job = await handle.inspect(context.callOptions);
@@ -93,23 +48,6 @@ const show = onJob(
         `failed to show job ${name}: there is none of this name; run quorate job list to see all jobs`,
       );
     await print(context, jobJson(job), () => jobText(job, Date.now()));
-  },
-);
-
-const run = onJob(
-  {
-    name: "job run",
-    summary: "Asks a schedule for one further run, even while it is paused",
-    details: `The run starts when no other is in progress, and job show gives its result. ${needsSupport}`,
-    flags: orderFlags,
-  },
-  async (context, job) => {
-    const { name } = job;
-    const isNew = await job.requestRun(orderOf(context));
-    const text = isNew
-      ? `Requested a run of job ${name}.`
-      : `An earlier request for a run of job ${name} is still waiting.`;
-    await report(context, name, isNew, `${text} See quorate job show for its result.`);
   },
 );
 
@@ -122,8 +60,11 @@ const pause = onJob(
   },
   async (context, job) => {
     const { name } = job;
-    const isNew = await job.pause(orderOf(context));
+    const isNew = await job.pause(await orderOf(context));
     await report(context, name, isNew, isNew ? `Paused job ${name}.` : `Job ${name} is paused already.`);
+    const { requests = [] } = (await job.inspect(context.callOptions)) ?? {};
+    const note = "These requests are waiting, and run despite the pause. To cancel them, use quorate job withdraw.";
+    if (requests.length > 0) context.warn(lines([note, ...requests.map(requestText)]).trimEnd());
   },
 );
 
@@ -153,4 +94,4 @@ const remove = onJob(
   },
 );
 
-export const commands: readonly Command[] = [list, show, run, pause, resume, remove];
+export const commands: readonly Command[] = [list, show, run, withdraw, pause, resume, remove];

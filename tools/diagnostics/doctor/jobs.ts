@@ -1,7 +1,7 @@
 // Reports a schedule or singleton that fails, makes no progress or is paused, or whose instances disagree.
 
 import { shellQuotePositional } from "../../../lib/text/shell-quote.ts";
-import type { JobInfo, JobResult, StoredJob } from "../../../recipes/for-tools.ts";
+import { describeAuthor, type JobInfo, type JobResult, type StoredJob } from "../../../recipes/for-tools.ts";
 import { describeHolder } from "../explain/explanation.ts";
 import { type Finding, finding } from "../finding.ts";
 
@@ -13,6 +13,14 @@ export const lateSlotMs = 60_000;
 /** Returns the name and code of what a run threw, as far as they are known. */
 export const errorText = ({ error }: JobResult): string =>
   [error?.name, error?.code].filter((part) => part !== undefined).join(" ");
+
+/** Returns the slot of a run. A requested run that has none has its start as `scheduledAt`. */
+export const slotOf = ({ scheduledAt, request }: Pick<JobResult, "scheduledAt" | "request">): Date | undefined =>
+  request !== undefined && request.from === undefined ? undefined : scheduledAt;
+
+/** Returns when a slot is to start next. A pending retry holds back the later slots. */
+export const nextStartOf = ({ nextRunAt, retry, pause }: JobInfo): Date | undefined =>
+  pause === undefined ? (retry?.at ?? nextRunAt) : undefined;
 
 /** Returns the pattern of a job or an instance with its time zone, or `""` if it has none. */
 export const patternText = ({ pattern, timeZone }: Pick<JobInfo, "pattern" | "timeZone">): string =>
@@ -59,8 +67,8 @@ function failureFindings({ info, hasTimedOut }: StoredJob, advice: string): read
 }
 
 function progressFindings({ info, overdueAfterMs }: StoredJob, nowMs: number, advice: string): readonly Finding[] {
-  const { name, running, nextRunAt, instances } = info;
-  const lateMs = nowMs - (nextRunAt?.getTime() ?? Number.POSITIVE_INFINITY);
+  const { name, running, instances } = info;
+  const lateMs = nowMs - (nextStartOf(info)?.getTime() ?? Number.POSITIVE_INFINITY);
   if (running !== undefined) {
     const runningMs = nowMs - running.startedAt.getTime();
     const values = { name, who: running.by, runningSeconds: runningMs / 1000 };
@@ -76,6 +84,6 @@ function pauseFindings({ name, pause, instances }: JobInfo, advice: string): rea
   if (pause === undefined) return [];
   const older = instances.find(({ isControllable }) => !isControllable);
   return older === undefined
-    ? [finding("note", "job.paused", { name, who: pause.by }, advice)]
+    ? [finding("note", "job.paused", { name, who: describeAuthor(pause, pause.by) }, advice)]
     : [finding("warning", "job.pauseIgnored", { name, who: describeHolder(older.info, older.leaseId) })];
 }

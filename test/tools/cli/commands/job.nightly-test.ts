@@ -50,9 +50,9 @@ for (const target of targets()) {
     await waitFor("the request is accepted", async () =>
       /^Requested a run/.test(await run("job run jobs/report --reason=verify")),
     );
-    await waitFor("its result", async () => /done.*shop@.*verify/.test(await run("job show jobs/report")));
+    await waitFor("its result", async () => /done.*shop.*verify/.test(await run("job show jobs/report")));
     const shown = await run("job show jobs/report");
-    assert.match(shown, /State: +paused\nPaused: +by shop@\S+ at \S+: bad\S+data\nLeader: /);
+    assert.match(shown, /State: +paused\nPaused: +by shop( \(stated\))? at \S+: bad\S+data\nLeader: /);
     assert.deepEqual([runs, shown.includes("hunter2"), shown.includes("\u001b")], [1, false, false]);
     assert.match(await run("job resume jobs/report"), /^Resumed job/);
     await waitFor("the next slot", () => runs > 1);
