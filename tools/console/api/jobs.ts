@@ -1,13 +1,29 @@
 // API routes that show, run, pause and resume schedules and singletons.
 import { z } from "zod";
-import { JobHandle, type JobInfo, type JobOrder, maxJobResults } from "../../../recipes/for-tools.ts";
+import {
+  describeAuthor,
+  JobHandle,
+  type JobInfo,
+  type JobOrder,
+  type JobRequest,
+  type JobResult,
+  maxJobResults,
+} from "../../../recipes/for-tools.ts";
 import { formatLeaseId } from "../../../sdk/for-recipes.ts";
-import { errorText, rivalPatterns } from "../../diagnostics/doctor/jobs.ts";
+import { errorText, nextStartOf, rivalPatterns, slotOf } from "../../diagnostics/doctor/jobs.ts";
 import { ApiError } from "../http/api-error.ts";
 import type { Route } from "../http/routes.ts";
 import { nonEmptyString, validate } from "../http/validate.ts";
 import { acquireLockView } from "../live/lock-view.ts";
-import type { JobDetail, JobList, JobOrderRow, JobResponse, JobRow } from "../shared/jobs.ts";
+import type {
+  JobDetail,
+  JobList,
+  JobOrderRow,
+  JobRequestRow,
+  JobResponse,
+  JobResultRow,
+  JobRow,
+} from "../shared/jobs.ts";
 
 const timeout = "10s";
 /** The limit of a job's records. A user's name may be longer. */
@@ -15,7 +31,8 @@ const maxAuthorLength = 200;
 
 const named = z.object({ name: nonEmptyString });
 const orderSchema = named.extend({
-  action: z.enum(["run", "pause", "resume"]),
+  action: z.enum(["run", "pause", "resume", "withdraw"]),
+  id: z.string().optional(),
   reason: z.string().optional(),
   pausedAt: z.string().optional(),
 });
@@ -43,9 +60,11 @@ export const jobRoutes: readonly Route[] = [
     method: "POST",
     path: "/jobs/order",
     async write({ client, user = "console", body, signal }): Promise<JobResponse> {
-      const { name, action, reason, pausedAt } = validate(orderSchema, body);
+      const { name, action, reason, pausedAt, id } = validate(orderSchema, body);
       const job = new JobHandle(client, name);
       if (action === "resume") return { isChanged: await resume(job, pausedAt, signal) };
+      if (action === "withdraw")
+        return { isChanged: await job.withdraw(validate(nonEmptyString, id), { timeout, signal }) };
       const options = { by: user.slice(0, maxAuthorLength), reason: reason || undefined, timeout, signal } as const;
       return { isChanged: await (action === "run" ? job.requestRun(options) : job.pause(options)) };
     },
@@ -56,7 +75,10 @@ async function resume(job: JobHandle, pausedAt: string | undefined, signal: Abor
   const pause = (await job.inspect({ timeout, signal }))?.pause;
   if (pause !== undefined && pausedAt !== undefined && toOrderRow(pause).at !== pausedAt) {
     const remedy = "close this dialog to see that pause";
-    throw new ApiError("CONFLICT", `failed to resume job ${job.name}: ${pause.by} has paused it again; ${remedy}`);
+    throw new ApiError(
+      "CONFLICT",
+      `failed to resume job ${job.name}: ${toOrderRow(pause).by} has paused it again; ${remedy}`,
+    );
   }
   return job.resume({ timeout, signal });
 }
@@ -70,23 +92,44 @@ function toRow(job: JobInfo): JobRow {
     pattern,
     timeZone,
     rivalPatterns: rivalPatterns(job),
-    nextRunAt: job.nextRunAt?.toJSON(),
+    nextRunAt: nextStartOf(job)?.toJSON(),
     leader: leader && {
       leaseId: formatLeaseId(leader.leaseId),
       ...(info && { host: info.host, processId: info.pid, service: info.service }),
     },
     instances: job.instances.length,
+    restarting: job.instances.filter(({ isRestarting }) => isRestarting).length,
+    retry: job.retry && { slot: job.retry.scheduledAt.toJSON(), attempt: job.retry.attempt },
     runningSince: job.running?.startedAt.toJSON(),
     pause: job.pause && toOrderRow(job.pause),
-    request: job.request && toOrderRow(job.request),
-    results: job.results.map(({ reportedAt: _, ...result }) => ({
-      ...result,
-      startedAt: result.startedAt.toJSON(),
-      error: errorText(result) || undefined,
-    })),
+    requests: job.requests.map(toRequestRow),
+    results: job.results.map(toResultRow),
     failures: job.consecutiveFailures,
     mayHaveMoreFailures: job.results.length >= maxJobResults && job.results.every(({ state }) => state !== "done"),
   };
 }
 
-const toOrderRow = ({ by, at, reason }: JobOrder): JobOrderRow => ({ by, at: at?.toJSON() ?? "", reason });
+const toOrderRow = (order: JobOrder): JobOrderRow => ({
+  by: describeAuthor(order, order.by),
+  at: order.at?.toJSON() ?? "",
+  reason: order.reason,
+});
+
+function toRequestRow(request: JobRequest): JobRequestRow {
+  const { id, next, to, remainingRuns: count } = request;
+  return { ...toOrderRow(request), id, slots: next && to && { next: next.toJSON(), last: to.toJSON(), count } };
+}
+
+function toResultRow(result: JobResult): JobResultRow {
+  const { state, attempt, durationMs, by, requestedBy, request = {} } = result;
+  return {
+    state,
+    startedAt: result.startedAt.toJSON(),
+    slot: slotOf(result)?.toJSON(),
+    attempt,
+    durationMs,
+    by,
+    requestedBy: requestedBy === undefined ? undefined : describeAuthor(request, requestedBy),
+    error: errorText(result) || undefined,
+  };
+}

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { test } from "node:test";
-import { JobHandle, Queue, startSchedule, startSingleton } from "../../../../recipes/index.ts";
+import { JobHandle, Queue, type ScheduleContext, startSchedule, startSingleton } from "../../../../recipes/index.ts";
 import { connect } from "../../../../sdk/index.ts";
 import { startTestServer } from "../../../../server/testing/index.ts";
 import { waitFor } from "../../../support/wait.ts";
@@ -65,6 +65,50 @@ test("a limited user finds a failing schedule, pauses it, runs it and resumes it
   assert.equal((await new JobHandle(client, "jobs/report").inspect())?.pause, undefined);
   assert.doesNotMatch(await page.content(), /hunter2/);
   ignoreStatus(errors, 403);
+});
+
+test("shows a retry, waiting requests and a restarting singleton, and withdraws a request", async () => {
+  await using member = await startTestServer();
+  await using client = await connect(member.endpoint);
+  const from = new Date("2020-01-01T00:00:00Z");
+  const report = ({ scheduledAt, signal }: ScheduleContext): Promise<unknown> => {
+    assert(scheduledAt.getTime() === from.getTime());
+    return once(signal, "abort");
+  };
+  await using schedule = startSchedule(client, "jobs/report", "* * * * * *", report, {
+    retry: { backoff: "1h" },
+    gracePeriod: 0,
+  });
+  schedule.on("warning", () => {});
+  await using poll = startSingleton(client, "jobs/poll", () => assert.fail(), { restartDelay: "1m" });
+  poll.on("warning", () => {});
+  const job = new JobHandle(client, "jobs/report");
+  await waitFor("a pending retry", async () => (await job.inspect())?.retry !== undefined);
+  await job.requestRun({ from, to: new Date("2020-01-01T00:00:03Z"), by: "<b>ann</b>", reason: "repair" });
+  await job.requestRun({ by: "bo" });
+
+  await using server = await startConsole({ endpoints: member.endpoint });
+  await using browserPage = await openPage(`${server.url}jobs`);
+  const { page } = browserPage;
+  await page.getByRole("row", { name: /^jobs.poll Restarting Failures in a row/ }).waitFor();
+  await page.getByRole("row", { name: /^jobs.report Retrying .* Requests waiting: 2/ }).waitFor();
+  await page.getByRole("link", { name: "jobs/report" }).click();
+  await page
+    .getByText(/<b>ann<\/b> \(stated\) has requested past slots, of which 3 .*00:00:01Z to .*00:00:03Z/)
+    .waitFor();
+  await page.getByText(/Z, attempt 2/).waitFor();
+  await expectAccessible(page);
+  const dialog = page.getByRole("dialog");
+  await page.getByRole("button", { name: "Pause…" }).click();
+  await dialog.getByText("These requests run despite the pause").waitFor();
+  await dialog.getByRole("button", { name: "Cancel" }).click();
+  await page.getByRole("button", { name: "Withdraw…" }).first().click();
+  await dialog.getByRole("button", { name: "Withdraw", exact: true }).click();
+  await dialog.waitFor({ state: "detached" });
+  assert.deepEqual(
+    (await job.inspect())?.requests.map(({ by }) => by),
+    ["bo"],
+  );
 });
 
 test("retries the dead letters of a queue", async () => {

@@ -14,16 +14,17 @@ import { EmptyState } from "../../ui/empty-state.tsx";
 import { Notice, Progress } from "../../ui/notice.tsx";
 import { Breadcrumb, Fact, Page, Section } from "../../ui/page.tsx";
 import { TruncatedText } from "../../ui/truncated-text.tsx";
-import { OrderDialog } from "./order-dialog.tsx";
-import { JobState, jobText, Leader, NextRun, Order, Outcome, Pattern, Pause } from "./parts.tsx";
+import { OrderDialog, type OrderDialogProps } from "./order-dialog.tsx";
+import { JobState, jobText, Leader, NextRun, Outcome, Pattern, Pause, slotText, WaitingRequest } from "./parts.tsx";
 
 const text = texts({
   en: {
-    actions: { run: "Run now…", pause: "Pause…", resume: "Resume…" },
+    actions: { run: "Run now…", pause: "Pause…", resume: "Resume…", withdraw: "Withdraw…" },
     gone: "Job not found",
     goneHint: "No schedule or singleton has this name. Check the name and the namespace.",
     status: "Status",
-    requested: (by: string) => `${by} has requested a run, which has not started yet`,
+    slot: "Slot",
+    retry: "Slot to retry",
     rivalPatterns: "The instances disagree on the pattern, and only that of the leader runs:",
     instances: "All instances",
     started: "Started",
@@ -34,14 +35,15 @@ const text = texts({
     result: "Result",
     duration: "Duration",
     requestedBy: "Requested by",
-    errors: "Only the name and code of an error are stored. Its message is in the log of the instance.",
+    errors: "Only the name and code of an error are stored. Its message and stack are in the log of the instance.",
   },
   zh: {
-    actions: { run: "立即运行……", pause: "暂停……", resume: "恢复……" },
+    actions: { run: "立即运行……", pause: "暂停……", resume: "恢复……", withdraw: "撤回……" },
     gone: "任务不存在",
     goneHint: "没有此名称的定时任务或单例任务。请检查名称和命名空间。",
     status: "概况",
-    requested: (by) => `${by} 已请求运行，尚未开始`,
+    slot: "计划时间",
+    retry: "待重试的运行",
     rivalPatterns: "各实例的时间表达式不一致，只有 leader 的表达式会运行：",
     instances: "所有实例",
     started: "开始时间",
@@ -52,7 +54,7 @@ const text = texts({
     result: "结果",
     duration: "耗时",
     requestedBy: "请求者",
-    errors: "仅存储错误的名称和代码。错误消息请查看实例的日志。",
+    errors: "仅存储错误的名称和代码。错误消息和堆栈请查看实例的日志。",
   },
 });
 
@@ -61,7 +63,7 @@ const refreshMs = 1_500;
 export function JobPage({ name }: { readonly name: string }): JSX.Element {
   const path = `/jobs/detail?${new URLSearchParams({ name })}`;
   const { value, error, loadedAtMs, reload } = useLoaded<JobDetail>(path, { intervalMs: refreshMs });
-  const [order, setOrder] = useState<{ readonly action: JobAction; readonly job: JobRow }>();
+  const [order, setOrder] = useState<Omit<OrderDialogProps, "onClose">>();
   const job = value?.job;
   const t = text();
   const buttons =
@@ -81,7 +83,15 @@ export function JobPage({ name }: { readonly name: string }): JSX.Element {
       <Progress error={error} loadedAtMs={loadedAtMs} />
       {value !== undefined && job === undefined && <EmptyState title={t.gone} hint={t.goneHint} />}
       {job?.pause !== undefined && <Pause {...job.pause} />}
-      {job?.request !== undefined && <Order order={job.request} level="note" title={t.requested(job.request.by)} />}
+      {job?.requests.map((request) => (
+        <WaitingRequest key={request.id} request={request}>
+          {session.value?.canWrite && (
+            <button type="button" onClick={() => setOrder({ action: "withdraw", job, request })}>
+              {t.actions.withdraw}
+            </button>
+          )}
+        </WaitingRequest>
+      ))}
       {job !== undefined && job.rivalPatterns.length > 0 && (
         <Notice level="warning">
           {t.rivalPatterns} <code>{job.rivalPatterns.join("; ").slice(0, 300)}</code>
@@ -107,6 +117,9 @@ function Status(job: JobRow): JSX.Element {
         <Fact label={t.state} value={<JobState {...job} />} />
         {job.kind === "schedule" && <Fact label={t.pattern} value={<Pattern {...job} />} />}
         {job.kind === "schedule" && <Fact label={t.next} value={<NextRun {...job} />} />}
+        {job.retry !== undefined && (
+          <Fact label={t.retry} value={`${slotText(job.retry.slot)}, ${jobText().attempt(count(job.retry.attempt))}`} />
+        )}
         {job.runningSince !== undefined && <Fact label={t.runningSince} value={<Age time={job.runningSince} />} />}
         <Fact label={t.instance} value={<Leader {...job} />} />
         <Fact label={t.instances} value={<Link to={pathTo("coordination", job.name)}>{count(job.instances)}</Link>} />
@@ -129,6 +142,9 @@ function Results({ results }: Pick<JobRow, "results">): JSX.Element {
         keyOf={(result) => String(results.indexOf(result))}
         columns={[
           { title: t.started, cell: ({ startedAt }) => <Age time={startedAt} /> },
+          ...(results.some(({ slot }) => slot !== undefined)
+            ? [{ title: t.slot, cell: ({ slot = "—" }: JobResultRow) => slotText(slot) }]
+            : []),
           { title: t.result, cell: (result) => <Outcome {...result} /> },
           { title: t.duration, cell: durationOf },
           { title: jobText().instance, isMinor: true, cell: ({ by }) => <TruncatedText>{by}</TruncatedText> },

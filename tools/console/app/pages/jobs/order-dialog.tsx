@@ -1,7 +1,7 @@
 // Confirmation dialog for running, pausing and resuming a job.
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
-import type { JobAction, JobRequest, JobResponse, JobRow } from "../../../shared/jobs.ts";
+import type { JobAction, JobRequest, JobRequestRow, JobResponse, JobRow } from "../../../shared/jobs.ts";
 import { post } from "../../lib/api.ts";
 import { texts } from "../../lib/language.ts";
 import { useMutation } from "../../lib/use-mutation.ts";
@@ -9,7 +9,7 @@ import { ConfirmButtons, Dialog } from "../../ui/dialog.tsx";
 import { Field } from "../../ui/field.tsx";
 import { ErrorNotice } from "../../ui/notice.tsx";
 import { toast } from "../../ui/toasts.tsx";
-import { Pause } from "./parts.tsx";
+import { Pause, WaitingRequest } from "./parts.tsx";
 
 const text = texts({
   en: {
@@ -34,6 +34,14 @@ const text = texts({
       done: "Resumed",
       unchanged: "The job was not paused.",
     },
+    withdraw: {
+      title: "Withdraw this request?",
+      effect: "Its runs that have not started are canceled. A run in progress continues.",
+      confirm: "Withdraw",
+      done: "Withdrawn",
+      unchanged: "Nothing was withdrawn: the request has started, or was withdrawn already.",
+    },
+    despitePause: "These requests run despite the pause, unless you withdraw them:",
     singleton: {
       pause: "Its task is told to stop, and does not start until the job is resumed, even after a deploy.",
       resume: "Its task starts again.",
@@ -63,6 +71,14 @@ const text = texts({
       done: "已恢复",
       unchanged: "该任务未处于暂停状态。",
     },
+    withdraw: {
+      title: "撤回此请求？",
+      effect: "尚未开始的运行将被取消。进行中的运行会继续。",
+      confirm: "撤回",
+      done: "已撤回",
+      unchanged: "未撤回任何请求：该请求已开始运行或已被撤回。",
+    },
+    despitePause: "以下请求在暂停期间仍会运行，除非将其撤回：",
     singleton: { pause: "任务将收到停止信号，恢复之前不再启动，重新部署后也是如此。", resume: "任务将重新启动。" },
     reason: "原因",
     reasonHint: "可选。所有有权读取该任务的用户都能看到。",
@@ -74,17 +90,24 @@ const maxReasonLength = 200;
 export interface OrderDialogProps {
   readonly action: JobAction;
   readonly job: JobRow;
+  /** The request to withdraw. */
+  readonly request?: JobRequestRow;
   onClose(): void;
 }
 
-export function OrderDialog({ action, job: { name, kind, pause }, onClose }: OrderDialogProps): JSX.Element {
+export function OrderDialog({
+  action,
+  job: { name, kind, pause, requests },
+  request,
+  onClose,
+}: OrderDialogProps): JSX.Element {
   const [reason, setReason] = useState("");
   const { error, run } = useMutation();
   const t = text();
   const confirm = async (): Promise<void> => {
     await run(async (signal) => {
-      const request: JobRequest = { name, action, reason, pausedAt: pause?.at };
-      const { isChanged } = await post<JobResponse>("/jobs/order", request, { signal });
+      const order: JobRequest = { name, action, reason, pausedAt: pause?.at, id: request?.id };
+      const { isChanged } = await post<JobResponse>("/jobs/order", order, { signal });
       toast(isChanged ? t[action].done : t[action].unchanged);
       onClose();
     });
@@ -94,8 +117,13 @@ export function OrderDialog({ action, job: { name, kind, pause }, onClose }: Ord
       <div class="stack">
         <p class="key-in-full">{name.slice(0, 1_000)}</p>
         {pause !== undefined && <Pause {...pause} />}
-        <p>{kind === "singleton" && action !== "run" ? t.singleton[action] : t[action].effect}</p>
-        {action !== "resume" && (
+        {request !== undefined && <WaitingRequest request={request} />}
+        <p>
+          {kind === "singleton" && (action === "pause" || action === "resume") ? t.singleton[action] : t[action].effect}
+        </p>
+        {action === "pause" && requests.length > 0 && <p>{t.despitePause}</p>}
+        {action === "pause" && requests.map((each) => <WaitingRequest key={each.id} request={each} />)}
+        {(action === "run" || action === "pause") && (
           <Field label={t.reason} hint={t.reasonHint}>
             <input
               maxLength={maxReasonLength}

@@ -1,6 +1,6 @@
 // The facts about a job that its list and its page both show.
 import type { ComponentChildren, JSX } from "preact";
-import type { JobOrderRow, JobResultRow, JobRow } from "../../../shared/jobs.ts";
+import type { JobOrderRow, JobRequestRow, JobResultRow, JobRow } from "../../../shared/jobs.ts";
 import { texts } from "../../lib/language.ts";
 import { count } from "../../lib/number.ts";
 import { Age } from "../../ui/age.tsx";
@@ -18,6 +18,14 @@ export const jobText = texts({
     instance: "Instance",
     paused: (by: string) => `Paused by ${by}`,
     noInstance: "No instance",
+    restarting: "Restarting",
+    retrying: "Retrying",
+    waitingRequests: (n: string) => `Requests waiting: ${n}`,
+    attempt: (n: string) => `attempt ${n}`,
+    requestedRun: (by: string) => `${by} has requested a run, which has not started yet`,
+    requestedSlot: (by: string, slot: string) => `${by} has requested the slot ${slot}, which has not started yet`,
+    requestedSlots: (by: string, n: string, from: string, to: string) =>
+      `${by} has requested past slots, of which ${n} have not started yet: ${from} to ${to}`,
     failing: (n: string) => `Failures in a row: ${n}`,
     failingAtLeast: (n: string) => `Failures in a row: at least ${n}`,
     patternsDiffer: "Patterns differ",
@@ -33,6 +41,13 @@ export const jobText = texts({
     instance: "实例",
     paused: (by) => `已被 ${by} 暂停`,
     noInstance: "无实例",
+    restarting: "等待重启",
+    retrying: "等待重试",
+    waitingRequests: (n) => `${n} 个请求等待中`,
+    attempt: (n) => `第 ${n} 次尝试`,
+    requestedRun: (by) => `${by} 已请求运行，尚未开始`,
+    requestedSlot: (by, slot) => `${by} 已请求补跑 ${slot}，尚未开始`,
+    requestedSlots: (by, n, from, to) => `${by} 已请求补跑，其中 ${n} 次尚未开始：${from} 至 ${to}`,
     failing: (n) => `连续失败 ${n} 次`,
     failingAtLeast: (n) => `连续失败至少 ${n} 次`,
     patternsDiffer: "时间表达式不一致",
@@ -43,9 +58,10 @@ export const jobText = texts({
 });
 
 export function JobState(job: JobRow): JSX.Element {
-  const { pause, instances, failures, mayHaveMoreFailures, runningSince, rivalPatterns } = job;
+  const { pause, instances, failures, mayHaveMoreFailures, runningSince, rivalPatterns, retry, requests } = job;
   const t = jobText();
   const isRunning = runningSince !== undefined;
+  const isRestarting = pause === undefined && job.leader === undefined && job.restarting > 0;
   return (
     <span class="shares">
       {pause !== undefined && (
@@ -54,12 +70,17 @@ export function JobState(job: JobRow): JSX.Element {
         </Badge>
       )}
       {instances === 0 && <Badge level="problem">{t.noInstance}</Badge>}
+      {isRestarting && <Badge level="warning">{t.restarting}</Badge>}
+      {retry !== undefined && <Badge level="warning">{t.retrying}</Badge>}
       {failures > 0 && (
         <Badge level="problem">{(mayHaveMoreFailures ? t.failingAtLeast : t.failing)(count(failures))}</Badge>
       )}
       {rivalPatterns.length > 0 && <Badge level="warning">{t.patternsDiffer}</Badge>}
       {isRunning && <Badge level="note">{t.running}</Badge>}
-      {pause === undefined && instances > 0 && failures === 0 && !isRunning && <Badge level="good">{t.active}</Badge>}
+      {pause === undefined && instances > 0 && failures === 0 && !isRunning && !isRestarting && (
+        <Badge level="good">{t.active}</Badge>
+      )}
+      {requests.length > 0 && <Badge level="note">{t.waitingRequests(count(requests.length))}</Badge>}
     </span>
   );
 }
@@ -82,10 +103,11 @@ export const Leader = ({ leader }: JobRow): ComponentChildren => (leader ? <Cont
 
 const levels = { done: "good", failed: "problem", interrupted: "warning" } as const;
 
-export function Outcome({ state, error }: JobResultRow): JSX.Element {
+export function Outcome({ state, error, attempt }: JobResultRow): JSX.Element {
   return (
     <>
       <Badge level={levels[state]}>{jobText().results[state]}</Badge> {error !== undefined && <code>{error}</code>}
+      {attempt !== undefined && <span class="sub">{jobText().attempt(count(attempt))}</span>}
     </>
   );
 }
@@ -94,14 +116,39 @@ interface OrderProps {
   readonly order: JobOrderRow;
   readonly level: "warning" | "note";
   readonly title: string;
+  readonly children?: ComponentChildren;
 }
 
-export function Order({ order: { at, reason }, level, title }: OrderProps): JSX.Element {
+function Order({ order: { at, reason }, level, title, children }: OrderProps): JSX.Element {
   return (
     <Notice level={level}>
       <strong>{title.slice(0, 300)}</strong> · <Age time={at} />
-      {reason !== undefined && ` · ${reason.slice(0, 300)}`}
+      {reason !== undefined && ` · ${reason.slice(0, 300)}`} {children}
     </Notice>
+  );
+}
+
+/** A slot is shown as `quorate job run --at` takes it. */
+export const slotText = (slot: string): string => slot.replace(".000Z", "Z");
+
+export function WaitingRequest({
+  request,
+  children,
+}: {
+  readonly request: JobRequestRow;
+  readonly children?: ComponentChildren;
+}): JSX.Element {
+  const { slots } = request;
+  const by = request.by.slice(0, 150);
+  const t = jobText();
+  let title = t.requestedRun(by);
+  if (slots?.count === 1) title = t.requestedSlot(by, slotText(slots.next));
+  else if (slots !== undefined)
+    title = t.requestedSlots(by, count(slots.count), slotText(slots.next), slotText(slots.last));
+  return (
+    <Order order={request} level="note" title={title}>
+      {children}
+    </Order>
   );
 }
 
