@@ -185,7 +185,7 @@ export class JobHandle {
   }
 
   /**
-   * Withdraws the request with this {@link JobRequest.id}. None of its runs starts once this resolves, but one in progress
+   * Withdraws the request with this {@link JobRequestRef.id}. None of its runs starts once this resolves, but one in progress
    * continues.
    *
    * @returns `false` if no such request is waiting.

@@ -13,7 +13,6 @@ import { jobFailingChannel, jobRunChannel } from "../diagnostics.ts";
 import { type Authorship, statedUser } from "../internal/authorship.ts";
 import { identifyError } from "../internal/describe-failure.ts";
 import { jobPrefix } from "../ownership/contenders.ts";
-import type { JobRequest } from "./job-requests.ts";
 import { toCount, toDate } from "./schedule-record.ts";
 import type { PausePeriod } from "./slot-cursor.ts";
 
@@ -62,7 +61,7 @@ export interface JobResult {
   /** The reason that they gave. */
   readonly reason?: string | undefined;
   /** The request that the run belongs to. */
-  readonly request?: (Authorship & Pick<JobRequest, "id" | "from" | "to">) | undefined;
+  readonly request?: JobRequestRef | undefined;
   /** What a failed run threw. The message is not stored, because it may contain a secret. */
   readonly error: { readonly name: string | undefined; readonly code: string | undefined } | undefined;
 }
@@ -74,6 +73,16 @@ export interface JobOrder extends Authorship {
   /** When, by their clock; `undefined` if the key was written by hand. */
   readonly at: Date | undefined;
   readonly reason: string | undefined;
+}
+
+/** Identifies a request for runs. */
+export interface JobRequestRef extends Authorship {
+  /** Pass it to {@link JobHandle.withdraw}. */
+  readonly id: string;
+  /** The first past slot; `undefined` for a further run, which has no slot. */
+  readonly from: Date | undefined;
+  /** The last past slot. */
+  readonly to: Date | undefined;
 }
 
 export type JobKind = "schedule" | "singleton";

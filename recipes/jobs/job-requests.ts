@@ -4,17 +4,11 @@
 
 import { parseFields } from "../../lib/text/json-fields.ts";
 import { type KeyValue, type Op, op } from "../../sdk/index.ts";
-import { decodeOrder, type JobOrder, requestKey, slotsPrefix } from "./job-records.ts";
+import { decodeOrder, type JobOrder, type JobRequestRef, requestKey, slotsPrefix } from "./job-records.ts";
 import { slotsAfter, toCount, toDate } from "./schedule-record.ts";
 
 /** A request for a run, or for past slots, that has a run left to start. */
-export interface JobRequest extends JobOrder {
-  /** Identifies it in {@link JobHandle.withdraw} and {@link JobResult.request}. */
-  readonly id: string;
-  /** The first past slot; `undefined` for a further run, which has no slot. */
-  readonly from: Date | undefined;
-  /** The last past slot. */
-  readonly to: Date | undefined;
+export interface JobRequest extends JobOrder, JobRequestRef {
   /** The past slot that starts next. */
   readonly next: Date | undefined;
   /** How many runs it asks for. */

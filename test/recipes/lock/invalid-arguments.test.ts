@@ -40,6 +40,7 @@ const scheduleFields = {
   gracePeriod: durations,
   timeZone: [...strings, "", "Mars/Olympus"],
   missed: [...strings, "some"],
+  retry: objects({ maxAttempts: [0, 1.5, "2"], backoff: durations }),
   retryInterrupted: [...junk, "false"],
 };
 const shardsFields = {
@@ -92,7 +93,10 @@ eachTarget((world) => {
     const both = new api.ReadWriteLock(closed, "both");
     const semaphore = new api.Semaphore(closed, "semaphore", { permits: 2 });
     const election = new api.Election(closed, "election");
-    const limits = objects({ ...lockFields, permits: counts, previousPermits: counts }, { permits: 1 });
+    const limits = objects(
+      { ...lockFields, permits: counts.filter((bad) => bad !== noop), previousPermits: counts },
+      { permits: 1 },
+    );
     const sets = [...strings, undefined, mutex, [both], [mutex, mutex], ...strings.map((bad) => [mutex, bad])];
     const pattern: Parameter = [
       "* * * * *",
