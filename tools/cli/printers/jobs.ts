@@ -98,6 +98,11 @@ export function jobTable(jobs: readonly JobInfo[], nowMs: number): string {
   );
 }
 
+function ignoredText({ isControllable, runsPastSlots }: JobInstance, requests: readonly JobRequest[]): string {
+  if (!isControllable) return ", which ignores pauses and requests";
+  return !runsPastSlots && requests.some(({ from }) => from !== undefined) ? ", which ignores past slots" : "";
+}
+
 export function jobText(job: JobInfo, nowMs: number): string {
   const { running, retry, pause, requests, results } = job;
   const failure = job.consecutiveFailures > 0 ? results.find(({ state }) => state === "failed") : undefined;
@@ -122,8 +127,7 @@ export function jobText(job: JobInfo, nowMs: number): string {
     ["Next run", nextText(job, nowMs)],
     ...job.instances.map((instance) => {
       const own = disagree ? `, with ${patternText(instance) || "no pattern"}` : "";
-      const text =
-        instanceText(instance) + own + (instance.isControllable ? "" : ", which ignores pauses and requests");
+      const text = instanceText(instance) + own + ignoredText(instance, requests);
       return [instance === job.leader ? "Leader" : instance.isRestarting ? "Backoff" : "Standby", text] as const;
     }),
   ];

@@ -100,7 +100,7 @@ test("shows a retry, waiting requests and a restarting singleton, and withdraws 
   await expectAccessible(page);
   const dialog = page.getByRole("dialog");
   await page.getByRole("button", { name: "Pause…" }).click();
-  await dialog.getByText("These requests run despite the pause").waitFor();
+  await dialog.getByText("Waiting requests (2) run despite the pause").waitFor();
   await dialog.getByRole("button", { name: "Cancel" }).click();
   await page.getByRole("button", { name: "Withdraw…" }).first().click();
   await dialog.getByRole("button", { name: "Withdraw", exact: true }).click();

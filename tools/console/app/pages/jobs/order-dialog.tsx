@@ -4,6 +4,7 @@ import { useState } from "preact/hooks";
 import type { JobAction, JobRequest, JobRequestRow, JobResponse, JobRow } from "../../../shared/jobs.ts";
 import { post } from "../../lib/api.ts";
 import { texts } from "../../lib/language.ts";
+import { count } from "../../lib/number.ts";
 import { useMutation } from "../../lib/use-mutation.ts";
 import { ConfirmButtons, Dialog } from "../../ui/dialog.tsx";
 import { Field } from "../../ui/field.tsx";
@@ -41,7 +42,7 @@ const text = texts({
       done: "Withdrawn",
       unchanged: "Nothing was withdrawn: the request has started, or was withdrawn already.",
     },
-    despitePause: "These requests run despite the pause, unless you withdraw them:",
+    despitePause: (n: string) => `Waiting requests (${n}) run despite the pause, unless you withdraw them.`,
     singleton: {
       pause: "Its task is told to stop, and does not start until the job is resumed, even after a deploy.",
       resume: "Its task starts again.",
@@ -78,7 +79,7 @@ const text = texts({
       done: "已撤回",
       unchanged: "未撤回任何请求：该请求已开始运行或已被撤回。",
     },
-    despitePause: "以下请求在暂停期间仍会运行，除非将其撤回：",
+    despitePause: (n) => `${n} 个等待中的请求在暂停期间仍会运行，除非将其撤回。`,
     singleton: { pause: "任务将收到停止信号，恢复之前不再启动，重新部署后也是如此。", resume: "任务将重新启动。" },
     reason: "原因",
     reasonHint: "可选。所有有权读取该任务的用户都能看到。",
@@ -86,6 +87,8 @@ const text = texts({
 });
 
 const maxReasonLength = 200;
+/** Keeps the buttons in view. The page lists all requests. */
+const maxRequestsShown = 2;
 
 export interface OrderDialogProps {
   readonly action: JobAction;
@@ -121,8 +124,9 @@ export function OrderDialog({
         <p>
           {kind === "singleton" && (action === "pause" || action === "resume") ? t.singleton[action] : t[action].effect}
         </p>
-        {action === "pause" && requests.length > 0 && <p>{t.despitePause}</p>}
-        {action === "pause" && requests.map((each) => <WaitingRequest key={each.id} request={each} />)}
+        {action === "pause" && requests.length > 0 && <p>{t.despitePause(count(requests.length))}</p>}
+        {action === "pause" &&
+          requests.slice(0, maxRequestsShown).map((each) => <WaitingRequest key={each.id} request={each} />)}
         {(action === "run" || action === "pause") && (
           <Field label={t.reason} hint={t.reasonHint}>
             <input
