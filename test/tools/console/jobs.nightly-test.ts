@@ -49,9 +49,10 @@ for (const target of targets()) {
     }
     const order = async (action: string) => (await asAnn("/jobs/order", { name, action })).body;
     assert.deepEqual([await order("pause"), await order("pause")], [{ isChanged: true }, { isChanged: false }]);
-    assert.equal((await detail())?.pause?.by, "ann");
+    const ann = target.name === "etcd" ? "ann (stated)" : "ann";
+    assert.equal((await detail())?.pause?.by, ann);
     assert.deepEqual(await order("run"), { isChanged: true });
-    await waitFor("the requested run has ended", async () => (await detail())?.results[0]?.requestedBy === "ann");
+    await waitFor("the requested run has ended", async () => (await detail())?.results[0]?.requestedBy === ann);
     assert.deepEqual(await order("resume"), { isChanged: true });
     assert.equal((await detail())?.pause, undefined);
     assert.deepEqual((await asAnn("/coordination/retry", { name: "shop/mails" })).body, { retried: 1 });
