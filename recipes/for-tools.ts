@@ -54,6 +54,7 @@ export { type RecipeKind, recipes as recipeTable, type Tie } from "./inspect/rec
 export { isOwnerFailing, shardStatusOf } from "./inspect/shard-status.ts";
 export type { ReportSelection } from "./inspect/state-scan.ts";
 export { confirmRecipe, countRecords, identifyRecord } from "./inspect/stored-records.ts";
+export { describeAuthor } from "./internal/authorship.ts";
 export { isAllowed } from "./internal/denied-lease.ts";
 export { readLeases } from "./internal/read-leases.ts";
 export { retryRead, waitForCluster } from "./internal/waiting.ts";

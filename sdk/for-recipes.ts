@@ -4,6 +4,7 @@ export { isPromiseLike } from "../lib/async/maybe-promise.ts";
 export type * as wire from "../proto/gen/etcdserverpb/rpc.ts";
 export type * as wireKv from "../proto/gen/mvccpb/kv.ts";
 export { rpcMethods } from "./admin/raw.ts";
+export { readRevisionMetadata } from "./admin/revision-metadata.ts";
 export type { RpcMethod } from "./call/methods.ts";
 export type { Metadata } from "./connection/connection.ts";
 export { CallFailure, grpcStatus } from "./connection/grpc-status.ts";

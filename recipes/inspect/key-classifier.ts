@@ -44,6 +44,7 @@ const leasedForms: Forms = [
   ["shards", shards],
   ["lock", /^(?<name>.+)\/(?<lease>[^/]+)$/s],
   ["queue", queueState],
+  ["job", /^(?<name>.+)\/\/job\/instances\/i-\w+$/s],
   ["readWriteLock", /^(?<name>.+)\/(?<wants>read|write)\/(?:\k<wants>-[^/]*|\d+)$/s],
   // One Kotlin library omits the subprefixes.
   ["readWriteLock", /^(?<name>.+)\/(?<wants>read|write)-[^/]*$/s],
@@ -57,7 +58,7 @@ const leasedForms: Forms = [
 
 const unleasedForms: Forms = [
   ["shards", shards],
-  ["job", /^(?<name>.+)\/\/job\/(?:history|control\/(?:pause|request|resumed))$/s],
+  ["job", /^(?<name>.+)\/\/job\/(?:history|control\/(?:pause|request|resumed|slots\/\d+-\d+))$/s],
   ["readyItem", /^(?<name>.+)\/\d{5}\/\d{16}(?:[-=][^/]+)?$/s],
   ["queue", queueState],
   // Go's producers write only a key per priority.

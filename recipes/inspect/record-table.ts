@@ -5,7 +5,7 @@
 
 import { parseFields } from "../../lib/text/json-fields.ts";
 import { codecs } from "../config/releases/release-layout.ts";
-import { decodeKind, decodePeriod, jobKeys } from "../jobs/job-records.ts";
+import { decodeKind, decodePeriod, jobKeys, slotsPrefix } from "../jobs/job-records.ts";
 import { decodeRecord } from "../jobs/schedule-record.ts";
 import { lenientText, parseHolder } from "../ownership/contenders.ts";
 import { readEndpoint } from "../registry/records/endpoint-record.ts";
@@ -165,7 +165,10 @@ export const recipes: { readonly [Kind in RecipeKind]: Recipe } = {
       "Leave out the keys of its readers, which then start where their option `from` says. " +
       "To move a reader on, use `quorate topic skip`",
   },
-  job: { keysOf: (name) => [name, ...jobKeys(name)], remedy: "Use the `quorate job` commands" },
+  job: {
+    keysOf: (name) => [name, ...jobKeys(name), { prefix: slotsPrefix(name) }],
+    remedy: "Use the `quorate job` commands",
+  },
   "one-time task": { keysOf: () => [], remedy: "To run the task again, delete the key" },
   "set of shards": {
     keysOf: (name) => [`${shardsPrefix(name)}count`, { prefix: `${shardsPrefix(name)}ids/` }],
@@ -285,7 +288,7 @@ export const recordForms: readonly RecordForm[] = [
   {
     recipe: "job",
     part: "order",
-    layout: /^(?<name>.+)\/\/job\/control\/(?:pause|request)$/s,
+    layout: /^(?<name>.+)\/\/job\/control\/(?:pause|request|slots\/\d+-\d+)$/s,
     hasContent: (value) => typeof parseFields(text(value))["by"] === "string",
   },
   {

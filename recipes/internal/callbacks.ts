@@ -28,8 +28,8 @@ export function emitInvalid(emitter: EventEmitter, warn: Warn, key: string, erro
   else warn(`${error.message}; the value is ignored`, error);
 }
 
-/** Emits `failure` with `args`, of which the first is the error. Without a listener, the failure is a warning. */
+/** Emits `failure` with `args`, of which the first is the error. Without a listener, the failure is a warning with its stack. */
 export function emitFailure(emitter: EventEmitter, warn: Warn, message: string, ...args: readonly unknown[]): void {
   if (emitter.listenerCount("failure") > 0) safeEmit(() => emitter.emit("failure", ...args));
-  else warn(message, args[0]);
+  else warn(message, args[0], true);
 }

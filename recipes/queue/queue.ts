@@ -1,7 +1,6 @@
 // A work queue with at-least-once delivery. See layout.ts for the stored format.
 
 import { inspect } from "node:util";
-import { backoffMs, noJitter } from "../../lib/time/backoff.ts";
 import { type EncodedValue, encodeForWrite, toMs, validationOf } from "../../sdk/for-recipes.ts";
 import {
   bytesCodec,
@@ -15,9 +14,10 @@ import {
   type RetryOptions,
   stringCodec,
 } from "../../sdk/index.ts";
-import { checkCallOptions, checkChoice, checkOptions, checkPositiveInteger } from "../../sdk/internal/options.ts";
+import { checkCallOptions, checkChoice, checkOptions } from "../../sdk/internal/options.ts";
 import { warnFor } from "../../sdk/internal/warn.ts";
 import { SharedWriters } from "../internal/batcher.ts";
+import { toRetryPolicy } from "../internal/retry-policy.ts";
 import { rollingDeployMs } from "../internal/rolling-deploy.ts";
 import { toRunTimeoutMs } from "../internal/run-monitor.ts";
 import { OrderedValidation } from "../internal/validation.ts";
@@ -85,7 +85,6 @@ export interface AddOptions extends CallOptions {
   readonly delay?: Duration;
 }
 
-const maxRetryDelayMs = 3_600_000;
 /** Leaves room within the server's 1.5 MiB request limit for the operations that later move the item. */
 const maxValueBytes = 2 ** 20;
 const maxIdBytes = 256;
@@ -137,15 +136,10 @@ export class Queue<T = string> {
   constructor(client: Client, name: string, options: QueueOptions<T> = {}) {
     checkOptions(options, ["codec", "retry", "decodeTimeout", "session", "idRetention", "keyLayout"], "Queue");
     checkChoice(options.keyLayout, ["prefix", "go"], "keyLayout");
-    checkOptions(options.retry, ["maxAttempts", "backoff"], "retry");
-    const { maxAttempts = 5, backoff = "1s" } = options.retry ?? {};
+    const { maxAttempts, retryMs } = toRetryPolicy(options.retry);
     const { idRetention, decodeTimeout = rollingDeployMs } = options;
-    checkPositiveInteger(maxAttempts, "retry.maxAttempts");
     this.name = checkedName(name);
     this.#codec = options.codec ?? (stringCodec as Codec<unknown> as Codec<T>);
-    const firstMs = toMs(backoff, "retry.backoff");
-    const retryMs = (failures: number): number =>
-      backoffMs({ initialMs: firstMs, maxMs: maxRetryDelayMs }, failures, noJitter);
     const sessions = sessionsOf(client, options.session);
     const layout = new StoredLayout(client, name, options.keyLayout);
     const idLeases =

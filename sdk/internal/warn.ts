@@ -2,7 +2,7 @@
 
 import type { EventEmitter } from "node:events";
 import { safeEmit } from "../../lib/async/safe-emit.ts";
-import { escapeControls } from "../../lib/text/escape-controls.ts";
+import { escapeControls, escapeControlsInLines } from "../../lib/text/escape-controls.ts";
 import type { Clock } from "../../lib/time/clock.ts";
 import { bigintsToStrings, InvalidArgumentError, QuorateError } from "../errors.ts";
 import type { Logger } from "../logger.ts";
@@ -19,7 +19,7 @@ export interface WarningSource {
 }
 
 /** {@link warn} for one source and type. */
-export type Warn = (message: string, cause?: unknown) => void;
+export type Warn = (message: string, cause?: unknown, hasStack?: boolean) => void;
 
 /**
  * Logs `message` and emits `warning`. If there is neither a logger nor a listener, it emits a process warning. Never
@@ -27,34 +27,43 @@ export type Warn = (message: string, cause?: unknown) => void;
  *
  * @param message Complete without `cause`, and free of secrets.
  * @param cause A `QuorateError` is passed to the listeners as it is, so that they can check its class.
+ * @param hasStack Whether the application's code has thrown `cause`, so that a process warning needs its stack too.
  */
-export function warn({ logger, emitter }: WarningSource, type: WarningType, text: string, cause?: unknown): void {
+export function warn(
+  { logger, emitter }: WarningSource,
+  type: WarningType,
+  text: string,
+  cause?: unknown,
+  hasStack = false,
+): void {
   // The text can quote a key or value that another client has written.
   const message = escapeControls(text);
   const isOurs = cause instanceof QuorateError;
   const code = isOurs && { code: cause.code };
   // The application's error is not logged itself, because its properties may hold a request with its credentials.
-  const stack = !isOurs && cause instanceof Error && { stack: cause.stack };
+  const stack = (hasStack || !isOurs) && cause instanceof Error && { stack: cause.stack };
   logger?.warn({ warning: type, ...code, ...stack }, message);
   if (emitter?.listenerCount("warning")) {
     safeEmit(() => emitter.emit("warning", isOurs ? cause : new QuorateError("INTERNAL", message, { cause })));
   } else if (logger === undefined) {
-    process.emitWarning(Object.assign(new Error(message, { cause }), { name: type, ...code }));
+    // Node.js prints `detail` below the message, but not `cause`.
+    const detail = hasStack && stack && { detail: escapeControlsInLines(String(stack.stack)) };
+    process.emitWarning(Object.assign(new Error(message, { cause }), { name: type, ...code, ...detail }));
   }
 }
 
 /** Binds {@link warn} to a client's logger, a type, and the object that emits `warning`, if there is one. */
 export function warnFor({ logger }: WarningSource, type: WarningType, emitter?: EventEmitter): Warn {
-  return (message, cause) => warn({ logger, emitter }, type, message, cause);
+  return (...args) => warn({ logger, emitter }, type, ...args);
 }
 
 /** Passes on at most one warning per minute, for a cause that can affect thousands of keys or calls at once. */
 export function throttle(clock: Clock, warn: Warn): Warn {
   let nextMs = Number.NEGATIVE_INFINITY;
-  return (message, cause) => {
+  return (...args) => {
     if (clock.nowMs() < nextMs) return;
     nextMs = clock.nowMs() + 60_000;
-    warn(message, cause);
+    warn(...args);
   };
 }
 

@@ -1,15 +1,9 @@
 // Reads revision metadata: when a key was changed, by whom, and why. etcd does not record it.
-import { HistoryDefinition, RevisionMetadata_Cause } from "../../proto/gen/quoratepb/history.ts";
-import { method } from "../../sdk/call/methods.ts";
-import { type Client, type Key, QuorateError } from "../../sdk/index.ts";
+import { RevisionMetadata_Cause } from "../../proto/gen/quoratepb/history.ts";
+import { readRevisionMetadata } from "../../sdk/for-recipes.ts";
+import type { Client, Key } from "../../sdk/index.ts";
 import { type Finding, finding } from "./finding.ts";
 import type { Attribution } from "./history-types.ts";
-
-const attribute = method(HistoryDefinition, HistoryDefinition.methods.attribute, "read");
-/** The server's limit. */
-const maxChangesPerCall = 100;
-/** Keeps a request below the default maximum size, unless a single key exceeds it. */
-const maxKeyBytesPerCall = 512 * 1024;
 
 const causes: { readonly [cause: number]: Attribution["cause"] } = {
   [RevisionMetadata_Cause.LEASE_EXPIRED]: "lease-expired",
@@ -25,23 +19,13 @@ export async function readAttributions(
   signal?: AbortSignal,
 ): Promise<ReadonlyMap<number, Attribution>> {
   const found = new Map<number, Attribution>();
-  const all = changes.map(({ key, revision }) => ({ key: Buffer.from(key), revision: BigInt(revision) }));
-  const maxKeyBytes = all.reduce((max, { key }) => Math.max(max, key.length), 1);
-  const perCall = Math.min(maxChangesPerCall, Math.ceil(maxKeyBytesPerCall / maxKeyBytes));
-  try {
-    for (let at = 0; at < all.length; at += perCall) {
-      const { revisions } = await client.raw.call(attribute, { changes: all.slice(at, at + perCall) }, { signal });
-      for (const { revision, timeMs, user, address, cause } of revisions) {
-        found.set(Number(revision), {
-          time: new Date(Number(timeMs)).toISOString(),
-          ...(user === "" ? {} : { user }),
-          ...(address === "" ? {} : { address }),
-          cause: causes[cause] ?? "request",
-        });
-      }
-    }
-  } catch (error) {
-    if (!(error instanceof QuorateError) || error.code !== "UNIMPLEMENTED") throw error;
+  for (const { revision, timeMs, user, address, cause } of await readRevisionMetadata(client.raw, changes, signal)) {
+    found.set(Number(revision), {
+      time: new Date(Number(timeMs)).toISOString(),
+      ...(user === "" ? {} : { user }),
+      ...(address === "" ? {} : { address }),
+      cause: causes[cause] ?? "request",
+    });
   }
   return found;
 }

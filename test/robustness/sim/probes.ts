@@ -121,7 +121,7 @@ export const recipeProbes = [
   ...["canary rejected", "canary widened", "canary joined"],
   ...["item redelivered", "item canceled", "duplicate ID skipped", "addition unconfirmed"],
   ...["message redelivered", "once completed", "barrier passed"],
-  ...["singleton moved", "slot run", "request run", "job paused"],
+  ...["singleton moved", "slot run", "request run", "past slot run", "slot retried", "job paused"],
   ...["shard moved", "last checkpoint of a shard", "request waited for its task", "member stood aside"],
   ...[
     "write applied unconfirmed",

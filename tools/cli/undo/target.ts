@@ -7,17 +7,15 @@ import { QuorateError } from "../../../sdk/index.ts";
 import { badArguments, CommandError } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";
 import { callExtension } from "../client/extension-call.ts";
+import { parseTimestampMs } from "../client/timestamp.ts";
 
 const revisionAt = method(HistoryDefinition, HistoryDefinition.methods.revisionAt, "read");
-
-/** RFC 3339, with optional seconds. The offset is required, because the operator and the logs may be in different zones. */
-const timestamp = /^\d{4}-\d\d-\d\d[T ]\d\d:\d\d(:\d\d(\.\d+)?)?(Z|[+-]\d\d:\d\d)$/;
 
 /** @throws CommandError if `text` is invalid, or a time that the server cannot resolve. */
 export async function resolveTarget(context: CommandContext, text: string): Promise<bigint> {
   if (/^[1-9]\d*$/.test(text)) return BigInt(text);
   const agoMs = parseDurationMs(text) ?? 0;
-  const timeMs = agoMs > 0 ? Math.floor(Date.now() - agoMs) : timestamp.test(text) ? Date.parse(text) : Number.NaN;
+  const timeMs = agoMs > 0 ? Math.floor(Date.now() - agoMs) : parseTimestampMs(text);
   if (!(timeMs >= 0)) {
     throw badArguments(
       `invalid --to "${text}": expected a revision, a time such as 2026-01-31T09:30:00Z, or a duration such as 10m`,

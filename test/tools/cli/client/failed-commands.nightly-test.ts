@@ -48,6 +48,7 @@ const samples: { readonly [command: string]: Sample | readonly Sample[] } = {
   lock: [{ args: "l$N" }, { args: "l$N -- true" }],
   elect: { args: "e$N me" },
   "job run": { args: "j$N", prepare: job, mayNotChange: true },
+  "job withdraw": { args: "j$N", prepare: [...job, 'put j$N//job/control/request {"by":"ann"}'] },
   "job pause": { args: "j$N", prepare: job },
   "job resume": { args: "j$N", prepare: [...job, "job pause j$N"] },
   "job delete": { args: "j$N", prepare: job },

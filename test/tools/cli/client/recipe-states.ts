@@ -1,5 +1,6 @@
 // Every recipe that stores records, with a way to move it to another state and a check that it works.
 import assert from "node:assert/strict";
+import { once } from "node:events";
 import { z } from "zod";
 import {
   ConfigReleases,
@@ -105,6 +106,32 @@ export const recipeCases: { readonly [name: string]: RecipeCase } = {
     async verify(client, name, mark, step) {
       const info = await new JobHandle(client, name).inspect();
       assert.deepEqual([info?.results.length, info?.pause?.by], [step, mark]);
+    },
+  },
+  "a schedule with a request for past slots": {
+    async advance(client, name, mark, step) {
+      const job = new JobHandle(client, name);
+      for (const { id } of (await job.inspect())?.requests ?? []) await job.withdraw(id);
+      const started = Promise.withResolvers<void>();
+      const body = ({ signal }: { readonly signal: AbortSignal }): Promise<unknown> => {
+        started.resolve();
+        return once(signal, "abort");
+      };
+      await using schedule = startSchedule(client, name, "0 0 1 1 *", body, { gracePeriod: 0 });
+      schedule.on("warning", () => undefined);
+      await waitFor(
+        "the schedule has started",
+        async () => schedule.state === "running" && (await job.inspect())?.pattern !== undefined,
+      );
+      await job.requestRun({ by: mark, from: new Date("2000-01-01Z"), to: new Date(`${2000 + step}-01-01Z`) });
+      await started.promise;
+    },
+    async verify(client, name, mark, step) {
+      const { requests = [] } = (await new JobHandle(client, name).inspect()) ?? {};
+      assert.deepEqual(
+        requests.map(({ by, remainingRuns }) => [by, remainingRuns]),
+        [[mark, step]],
+      );
     },
   },
   "a one-time task": {

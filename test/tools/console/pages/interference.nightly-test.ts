@@ -62,11 +62,11 @@ async function replacePause({ client, page, dialog, open }: Scene): Promise<void
   await new JobHandle(client, "jobs/report").pause({ by: "al", reason: "a deploy" });
   await open("jobs/jobs/report");
   await button(page, "Resume").click();
-  await dialog.getByText(/Paused by al.*a deploy/).waitFor();
+  await dialog.getByText(/Paused by root as al.*a deploy/).waitFor();
   await new JobHandle(client, "jobs/report").resume();
   await new JobHandle(client, "jobs/report").pause({ by: "bo" });
   await button(dialog, "Resume").click();
-  await dialog.getByText("bo has paused it again").waitFor();
+  await dialog.getByText("root as bo has paused it again").waitFor();
   assert.equal((await new JobHandle(client, "jobs/report").inspect())?.pause?.by, "bo");
 }
 
