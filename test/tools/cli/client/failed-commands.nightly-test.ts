@@ -138,7 +138,7 @@ const samples: { readonly [command: string]: Sample | readonly Sample[] } = {
 const readOnly =
   /^(get|watch|export|doctor|endpoint|top|history|explain|hashkv|completion|options|version)\b| (list|get|show|status|diff|history|export|timetolive|validate|keygen|generate|xds-bootstrap)$/;
 /** Servers and services, which have tests of their own. */
-const longRunning = /^(init|install|uninstall|make-mirror|console|registry serve|gateway start|grpc-proxy start)$/;
+const longRunning = /^(init|install|uninstall|make-mirror|console|run|registry serve|gateway start|grpc-proxy start)$/;
 
 /** `file` is a file and `dir` is a directory, so neither can be an output, even for root. */
 const badTexts = ["", "file/below", "dir", ...(isLongRun ? ["x".repeat(300)] : [])];
