@@ -30,6 +30,7 @@ export interface WaitingItems {
   readonly oldest: KeyInfo | undefined;
   /** The earliest due time of the other items, in Unix milliseconds. It may be in the future. */
   readonly dueMs: number;
+  readonly isPaused: boolean;
 }
 
 /** Reads the first items of the queue's ranges, without values. */
@@ -43,9 +44,10 @@ export async function readWaitingItems(
     op.keys({ prefix: delayedStart(dueImmediately) }, { limit: 1 }),
     // "0" is the byte after "/".
     op.keys({ from: delayedStart(dueImmediately + 1), to: `${delayed.slice(0, -1)}0` }, { limit: 1 }),
+    op.keys(layout.pause),
   );
   const { responses, revision } = await read.commit({ signal });
-  const [immediate = [], later = []] = responses;
+  const [immediate = [], later = [], pauses = []] = responses;
   // Only a worker that asks for an item requeues these, and there may be none.
   const available = [...immediate, ...(await readAbandoned(client, layout, signal)).slice(0, 1)];
   let { from } = layout.ready;
@@ -57,7 +59,8 @@ export async function readWaitingItems(
     from = record === undefined ? layout.afterReady(first.key) : layout.readyFrom(record.priority, 0n).to;
   }
   const [oldest] = available.sort((a, b) => Number(a.createRevision - b.createRevision));
-  return { revision, oldest, dueMs: Math.min(...later.map(({ key }) => layout.dueMsOf(key))) };
+  const dueMs = Math.min(...later.map(({ key }) => layout.dueMsOf(key)));
+  return { revision, oldest, dueMs, isPaused: pauses.length > 0 };
 }
 
 export class BacklogMonitor {
@@ -94,7 +97,9 @@ export class BacklogMonitor {
     using deadline = new WaitDeadline(client, `queue ${name}`, { signal, timeout: checkIntervalMs / 2 });
     try {
       const waiting = await readWaitingItems(client, await layout.get("read", deadline), deadline.signal);
-      this.#report(this.#longestWaitMs(waiting));
+      const waitMs = this.#longestWaitMs(waiting);
+      // The items of a paused queue wait on purpose.
+      this.#report(waiting.isPaused ? 0 : waitMs);
     } catch (error) {
       // The calls of the queue report an outage, and the next check follows soon.
       if (deadline.isOver || isRetryable(error) || error instanceof ClosedError) return;

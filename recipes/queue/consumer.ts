@@ -32,7 +32,8 @@ export interface ConsumerOptions {
   /**
    * Time limit of one call of the handler. When it elapses, `item.signal` aborts with a `TimeoutError`, and the attempt
    * fails once the handler has settled. If it has not after 30 s, the consumer emits a `warning`, fails the attempt and
-   * takes the next item; the handler may then overlap with later ones. An asynchronous codec has the same limit, after
+   * takes the next item; the handler may then overlap with later ones. Beyond 100 such handlers, each keeps its worker until
+   * it returns. An asynchronous codec has the same limit, after
    * which its item counts as undecodable. Default: no limit, but a `warning` after 5 minutes.
    */
   readonly runTimeout?: Duration | undefined;

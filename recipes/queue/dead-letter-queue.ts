@@ -1,51 +1,12 @@
 // The dead-letter queue holds items that failed too often, so that they do not block other items.
 
-import { raceAbort } from "../../lib/async/abort.ts";
-import { bytesCodec, type CallOptions, type Client, type Codec, op } from "../../sdk/index.ts";
+import { bytesCodec, type CallOptions, type Codec } from "../../sdk/index.ts";
 import { checkCallOptions, checkPositiveInteger } from "../../sdk/internal/options.ts";
-import { retryRead, waitForCluster } from "../internal/waiting.ts";
-import { lenientText } from "../ownership/contenders.ts";
+import { waitForCluster } from "../internal/waiting.ts";
 import type { QueueContext } from "./context.ts";
-import type { ItemRecord, QueueLayout } from "./layout.ts";
-import { removeItem, type StoredItem } from "./lookup.ts";
-import { RetryAll, requeueOps } from "./retry-all.ts";
-
-export interface StoredDeadLetter {
-  readonly record: ItemRecord;
-  readonly value: Uint8Array;
-  readonly reasonKey: string;
-  readonly reason: string;
-}
-
-/** Within the server's default of 128 operations per transaction. */
-const maxReads = 100;
-
-/** Reads up to `limit` dead letters with their reasons. */
-export async function readDeadLetters(
-  client: Client,
-  layout: QueueLayout,
-  limit: number,
-  signal: AbortSignal,
-): Promise<readonly StoredDeadLetter[]> {
-  const { items } = await client.kv.listInPages({ prefix: layout.deadLetters }, { limit, codec: bytesCodec, signal });
-  const found = items.flatMap((kv) => {
-    const record = layout.recordOf(kv);
-    return record === undefined ? [] : [{ record, value: kv.value, reasonKey: layout.reasonKey(record) }];
-  });
-  const letters: StoredDeadLetter[] = [];
-  while (found.length > 0) {
-    const page = found.splice(0, maxReads);
-    const gets = page.map(({ reasonKey }) => op.get(reasonKey, { codec: lenientText }));
-    const reasons = (
-      await client
-        .txn()
-        .then(...gets)
-        .commit({ signal })
-    ).responses;
-    letters.push(...page.map((letter, index) => ({ ...letter, reason: reasons[index]?.value ?? "" })));
-  }
-  return letters;
-}
+import { DeadLetterSweep, requeueOps } from "./dead-letter-sweep.ts";
+import { readAll } from "./listing.ts";
+import { checkedId, checkRevisionLimit, type RevisionLimit, removeItem, type StoredItem } from "./lookup.ts";
 
 /**
  * The dead letters of a queue, available as {@link Queue.deadLetters}. All calls retry while the cluster is unavailable
@@ -61,7 +22,7 @@ export class DeadLetterQueue<T> {
     this.#codec = codec;
   }
 
-  /** Lists up to `limit` dead letters. */
+  /** Lists up to `limit` dead letters, oldest first. To page through them or search them, use {@link Queue.list}. */
   async list(
     options: {
       /** Maximum number of dead letters, a positive integer. Default: 100. */
@@ -86,24 +47,25 @@ export class DeadLetterQueue<T> {
     checkPositiveInteger(limit, "limit");
     const { client, name } = this.#context;
     return waitForCluster(client, `queue ${name}`, waitOptions, async (deadline) => {
-      const layout = await this.#context.layout.get("read", deadline);
-      const letters = await retryRead(deadline, (signal) => readDeadLetters(client, layout, limit, signal));
-      deadline.onError(new Error("the codec has not finished decoding a dead letter"));
-      const decoding = letters.map(async ({ record: { id, priority, failures }, value, reason }) => {
-        return { id, value: await this.#decode(value), priority, failures, reason };
-      });
-      return raceAbort(Promise.all(decoding), deadline.signal);
+      const letters = await readAll(this.#context, this.#codec, "dead", limit, deadline);
+      return letters.map(({ id, value, priority, failures, reason = "" }) => ({
+        id,
+        value,
+        priority,
+        failures,
+        reason,
+      }));
     });
   }
 
   /** Requeues a dead letter with its failure count reset. Returns `false` if it does not exist. */
-  async retry(id: string, options: CallOptions = {}): Promise<boolean> {
+  async retry(id: string, options: CallOptions & RevisionLimit = {}): Promise<boolean> {
     const requeue = async ({ layout, info, record }: StoredItem, signal: AbortSignal) => {
       const stored = await this.#context.client.kv.get(info.key, { codec: bytesCodec, signal });
       // If the item is gone, the transaction's condition fails.
       return stored === undefined ? [] : requeueOps(layout, record, stored.value);
     };
-    return (await removeItem(this.#context, { id, states: ["deadLetter"] }, options, requeue)) === "removed";
+    return this.#remove(id, options, requeue);
   }
 
   /**
@@ -115,23 +77,39 @@ export class DeadLetterQueue<T> {
     options: {
       /** Called after each transaction, with the items requeued so far and the dead letters at the start. */
       readonly onProgress?: ((progress: { readonly retried: number; readonly total: number }) => void) | undefined;
-    } & CallOptions = {},
+    } & CallOptions &
+      RevisionLimit = {},
   ): Promise<number> {
-    return new RetryAll(this.#context, checkCallOptions(options, ["onProgress"])).run(options.onProgress);
+    const { call, maxRevision } = checkRevisionLimit(options, ["onProgress"]);
+    const sweep = new DeadLetterSweep(this.#context, "retry", call);
+    return sweep.run(maxRevision, (retried, total) => options.onProgress?.({ retried, total }));
   }
 
   /** Deletes a dead letter, which frees its ID, even if the store is full. Returns `false` if it does not exist. */
-  async discard(id: string, options: CallOptions = {}): Promise<boolean> {
-    const forget = async ({ layout, record }: StoredItem) => layout.forget(record);
-    return (await removeItem(this.#context, { id, states: ["deadLetter"] }, options, forget)) === "removed";
+  async discard(id: string, options: CallOptions & RevisionLimit = {}): Promise<boolean> {
+    return this.#remove(id, options, async ({ layout, record }) => layout.forget(record));
   }
 
-  async #decode(value: Uint8Array): Promise<T | undefined> {
-    try {
-      return await this.#codec.decode(value);
-    } catch {
-      // This is probably why the item was dead-lettered; `reason` has the details.
-      return undefined;
-    }
+  /** Deletes all dead letters that exist now, even if the store is full, and returns their number. See {@link retryAll}. */
+  async discardAll(
+    options: {
+      /** Called after each transaction, with the items deleted so far and the dead letters at the start. */
+      readonly onProgress?: ((progress: { readonly discarded: number; readonly total: number }) => void) | undefined;
+    } & CallOptions &
+      RevisionLimit = {},
+  ): Promise<number> {
+    const { call, maxRevision } = checkRevisionLimit(options, ["onProgress"]);
+    const sweep = new DeadLetterSweep(this.#context, "discard", call);
+    return sweep.run(maxRevision, (discarded, total) => options.onProgress?.({ discarded, total }));
+  }
+
+  async #remove(
+    id: string,
+    options: CallOptions & RevisionLimit,
+    getWrites: Parameters<typeof removeItem>[3],
+  ): Promise<boolean> {
+    const { call, maxRevision } = checkRevisionLimit(options);
+    const query = { id: checkedId(id), states: ["deadLetter"], maxRevision } as const;
+    return (await removeItem(this.#context, query, call, getWrites)) === "removed";
   }
 }

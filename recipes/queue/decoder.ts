@@ -83,7 +83,7 @@ export class Decoder<T> {
     const remainingMs = sinceMs + this.#timeoutMs - nowMs;
     if (remainingMs <= 0) {
       report("moving it to the dead-letter queue");
-      return item.requeue(() => item.deadLetter(error));
+      return item.requeue(() => item.deadLetter(error, whileSessionLives));
     }
     if (client.clock.nowMs() - this.#warnedAtMs >= warningIntervalMs) {
       this.#warnedAtMs = client.clock.nowMs();

@@ -209,6 +209,7 @@ export class Fetcher {
     void watching.then(() => (signal.aborted ? undefined : this.close()));
     const onWork = (changed: readonly string[] | undefined): void => {
       if (changed === undefined || hasExpiredClaim(changed, layout)) this.#sweepSoon();
+      else if (changed.includes(layout.pause)) this.#notify();
     };
     const onDelayed = (changed: readonly string[] | undefined): void => {
       this.#finder.onDelayed(layout, changed);

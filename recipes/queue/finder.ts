@@ -1,6 +1,6 @@
 // Reads the items that are next in a queue. The server counts every key of a range, even with a limit, so consecutive
 // reads of a backlog are confined to a window at its head. Otherwise draining it would take quadratic time.
-import { bytesCodec, type Client, type KeyInfo, type KeyValue, op } from "../../sdk/index.ts";
+import { bytesCodec, type Client, type Compare, compare, type KeyInfo, type KeyValue, op } from "../../sdk/index.ts";
 import { readTxn, retryRead, type WaitDeadline } from "../internal/waiting.ts";
 import { DueIndex, type DueSearch, type Entry, segmentSize } from "./due-index.ts";
 import { dueImmediately, type ItemRecord, type QueueLayout } from "./layout.ts";
@@ -8,7 +8,11 @@ import { dueImmediately, type ItemRecord, type QueueLayout } from "./layout.ts";
 /** An item that can be claimed. */
 export interface Candidate extends Omit<Entry, "key"> {
   readonly kv: KeyValue<Uint8Array>;
+  /** Holds until the queue is paused, and never again; see pause.ts. */
+  readonly ifNotPaused: Compare;
 }
+
+type Found = Omit<Candidate, "ifNotPaused">;
 
 export interface Search extends DueSearch {
   readonly layout: QueueLayout;
@@ -44,12 +48,14 @@ export const versionOf = ({ key, modRevision }: KeyInfo): string => `${key}@${mo
 const pageSize = 500;
 /** Longest sleep before delayed items are checked again. Bounds the effect of clock changes and system suspends. */
 const maxSleepMs = 10_000;
+const whilePaused: SearchResult = { candidates: [], sleepMs: maxSleepMs, backlog: undefined };
 
 export class Finder {
   readonly #client: Client;
   /** The end of the window, while there is a backlog of ready items. */
   #windowEnd: string | undefined;
   #dueIndex: DueIndex | undefined;
+  #wasPaused = false;
   /** Items to ignore, by {@link versionOf}. */
   readonly #skipped = new Set<string>();
 
@@ -74,6 +80,9 @@ export class Finder {
 
   async find(search: Search): Promise<SearchResult> {
     const { layout, count, deadline } = search;
+    // Every add causes a search, which would count the backlog that grows during a pause.
+    if (this.#wasPaused && (await readTxn(this.#client, deadline, [op.keys(layout.pause)])).responses[0].length > 0)
+      return whilePaused;
     const startMs = this.#client.clock.wallMs();
     const horizonMs = startMs + maxSleepMs;
     const dueIndex = this.#dueIndexOf(layout);
@@ -81,8 +90,11 @@ export class Finder {
     const { responses, revision } = await readTxn(this.#client, deadline, [
       op.list({ from: layout.ready.from, to: this.#windowEnd ?? layout.ready.to }, { limit: count, codec: bytesCodec }),
       op.keys(tail, { limit: segmentSize }),
+      op.keys(layout.pause),
     ]);
-    const [head, keys] = responses;
+    const [head, keys, pauses] = responses;
+    this.#wasPaused = pauses.length > 0;
+    if (this.#wasPaused) return whilePaused;
     const ready = this.#toCandidates(head.items, layout);
 
     // The window has too few items left, but more may follow it, so read the next one.
@@ -100,20 +112,23 @@ export class Finder {
       ready.push(...(await this.#readyAfter(head.items.at(-1)!.key, count - ready.length, search)));
     }
     const dueItems = await this.#withValues(due.entries, deadline);
-    const candidates = merge(dueItems, ready, layout).slice(0, count);
+    const ifNotPaused = compare(layout.marker).modRevision("<", revision + 1n);
+    const candidates = merge(dueItems, ready, layout)
+      .slice(0, count)
+      .map(({ kv, record }) => ({ kv, record, ifNotPaused }));
     const nextMs = Math.min(horizonMs, due.nextMs);
     // If other consumers took all the due items that were read, more may follow, and no event would announce them.
     if (candidates.length === 0 && due.entries.length > 0) return this.find(search);
     const sleepMs = Math.max(0, nextMs - this.#client.clock.wallMs()) + 1;
     const hasSeenDue = search.includeSuspects && dueItems.length === due.entries.length;
     if (!hasSeenDue || dueIndex.hasManyImmediate) return { candidates, sleepMs, backlog: undefined };
-    const firstDue = candidates.indexOf(dueItems[0]!);
+    const firstDue = candidates.findIndex(({ kv }) => kv === dueItems[0]?.kv);
     const hasMore = firstDue === -1 && (head.more || this.#windowEnd !== undefined);
     const leading = firstDue === -1 ? candidates : candidates.slice(0, firstDue);
     return { candidates, sleepMs, backlog: { ready: leading, hasMore, revision, nextDueMs: nextMs } };
   }
 
-  #toCandidates(items: readonly KeyValue<Uint8Array>[], layout: QueueLayout): Candidate[] {
+  #toCandidates(items: readonly KeyValue<Uint8Array>[], layout: QueueLayout): Found[] {
     return items.flatMap((kv) => {
       const record = layout.isReady(kv) ? this.#recordOf(kv, layout) : undefined;
       return record === undefined ? [] : [{ kv, record }];
@@ -137,8 +152,8 @@ export class Finder {
   }
 
   /** Scans for ready items after `key`, skipping unrelated keys. */
-  async #readyAfter(key: string, count: number, { layout, deadline }: Search): Promise<readonly Candidate[]> {
-    const found: Candidate[] = [];
+  async #readyAfter(key: string, count: number, { layout, deadline }: Search): Promise<readonly Found[]> {
+    const found: Found[] = [];
     for (let last: string | undefined = key; last !== undefined && found.length < count;) {
       const range = { ...layout.ready, from: layout.afterReady(last) };
       const keys: readonly KeyInfo[] = await retryRead(deadline, (signal) =>
@@ -156,7 +171,7 @@ export class Finder {
     return found;
   }
 
-  async #withValues(entries: readonly Entry[], deadline: WaitDeadline): Promise<readonly Candidate[]> {
+  async #withValues(entries: readonly Entry[], deadline: WaitDeadline): Promise<readonly Found[]> {
     if (entries.length === 0) return [];
     const gets = entries.map(({ key }) => op.get(key, { codec: bytesCodec }));
     const { responses } = await readTxn(this.#client, deadline, gets);
@@ -169,8 +184,8 @@ export class Finder {
 }
 
 /** Merges due and ready items, each in delivery order. */
-function merge(due: readonly Candidate[], ready: readonly Candidate[], layout: QueueLayout): Candidate[] {
-  const merged: Candidate[] = [];
+function merge(due: readonly Found[], ready: readonly Found[], layout: QueueLayout): Found[] {
+  const merged: Found[] = [];
   let next = 0;
   for (const item of due) {
     while (next < ready.length && precedes(ready[next]!, item, layout)) merged.push(ready[next++]!);
@@ -183,7 +198,7 @@ function merge(due: readonly Candidate[], ready: readonly Candidate[], layout: Q
  * Within a priority, the item that was stored first is delivered first. An item that is postponed again and again thus
  * goes to the back each time, and neither kind can starve the other.
  */
-function precedes(ready: Candidate, due: Candidate, layout: QueueLayout): boolean {
+function precedes(ready: Found, due: Found, layout: QueueLayout): boolean {
   if (ready.record.priority !== due.record.priority) return ready.record.priority < due.record.priority;
   return layout.dueMsOf(due.kv.key) !== dueImmediately && ready.kv.createRevision < due.kv.createRevision;
 }

@@ -51,7 +51,7 @@ export interface Successor {
 /** Starts a claim under `session`, if the next item is known. */
 export type SuccessorSource = (session: Session) => Successor | undefined;
 
-type Settlement = "done" | "fail" | "release";
+type Settlement = "done" | "fail" | "deadLetter" | "release";
 
 /** Maximum stored length of a failure reason, in characters. */
 const maxReason = 1000;
@@ -69,10 +69,10 @@ export function toDelayMs(delay: Duration): number {
 export const whileSessionLives = { timeout: Number.POSITIVE_INFINITY } as const;
 
 /**
- * An item taken from a queue. Settle it with {@link done}, {@link fail} or {@link release}. Settling is rejected after
- * the session has ended, because the item may have been redelivered.
+ * An item taken from a queue. Settle it with {@link done}, {@link fail}, {@link deadLetter} or {@link release}. Settling
+ * is rejected after the session has ended, because the item may have been redelivered.
  *
- * All three retry while the cluster is unavailable. If `timeout` elapses or `signal` aborts, they reject with
+ * All of them retry while the cluster is unavailable. If `timeout` elapses or `signal` aborts, they reject with
  * `TimeoutError` or `AbortError`, whose `outcome` is `unknown` if the request was sent. The call can then be repeated.
  */
 export class QueueItem<T = string> implements AsyncDisposable {
@@ -123,7 +123,7 @@ export class QueueItem<T = string> implements AsyncDisposable {
     return this.#deadlineSignal.signal;
   }
 
-  /** True once `done`, `fail` or `release` has been called, unless that call failed and can be repeated. */
+  /** True once `done`, `fail`, `deadLetter` or `release` has been called, unless that call failed and can be repeated. */
   get isSettled(): boolean {
     return this.#isSettled;
   }
@@ -204,7 +204,18 @@ export class QueueItem<T = string> implements AsyncDisposable {
     const waitOptions = checkCallOptions(options, ["delay"]);
     const { maxAttempts, retryMs } = this.#context;
     const dueMs = this.#dueAfter(options.delay ?? retryMs(this.attempt));
-    await this.#fail(reason, this.attempt >= maxAttempts ? undefined : dueMs, waitOptions);
+    await this.#fail("fail", reason, this.attempt >= maxAttempts ? undefined : dueMs, waitOptions);
+  }
+
+  /**
+   * Fails the item permanently: it becomes a dead letter without further attempts. Use it for a failure that a redelivery
+   * cannot fix, such as an invalid address. A consumer's handler may call this and then return.
+   *
+   * @param reason Stored as by {@link fail}.
+   * @throws {OwnershipLostError} The claim was lost.
+   */
+  async deadLetter(reason: unknown, options: CallOptions = {}): Promise<void> {
+    await this.#fail("deadLetter", reason, undefined, options);
   }
 
   /**
@@ -259,11 +270,6 @@ export class QueueItem<T = string> implements AsyncDisposable {
   /** @internal Returns a transaction condition that holds only while this delivery's claim exists. */
   ifOwner(): Compare {
     return compare(this.#claimKey).createRevision("==", this.#claim.revision);
-  }
-
-  /** @internal Dead-letters the item immediately, for failures that a redelivery cannot fix. */
-  async deadLetter(reason: unknown): Promise<void> {
-    await this.#fail(reason, undefined, whileSessionLives);
   }
 
   /** @internal Postpones an item that has been undecodable since `sinceMs`, without counting an attempt. */
@@ -371,7 +377,7 @@ export class QueueItem<T = string> implements AsyncDisposable {
   }
 
   /** Requeues the item for `dueMs`, or dead-letters it if `dueMs` is `undefined`. */
-  async #fail(reason: unknown, dueMs: number | undefined, options: CallOptions): Promise<void> {
+  async #fail(kind: Settlement, reason: unknown, dueMs: number | undefined, options: CallOptions): Promise<void> {
     const { layout, value } = this.#claim;
     // The handler failed without crashing the process, so the item is no longer suspected of causing crashes.
     const record = { ...this.#claim.record, failures: this.attempt, isSuspect: false, undecodableSinceMs: undefined };
@@ -379,7 +385,7 @@ export class QueueItem<T = string> implements AsyncDisposable {
     // The default codec rejects lone surrogates, which a truncated text may contain.
     const putReason = op.put(layout.reasonKey(record), describeFailure(reason, maxReason), { codec: lenientText });
     const txn = this.#context.client.txn().then(...layout.store(key, record, value), putReason);
-    await this.#settle("fail", options, (deadline) => this.#commit("fail", txn, deadline));
+    await this.#settle(kind, options, (deadline) => this.#commit(kind, txn, deadline));
   }
 
   async #settle(kind: Settlement, options: CallOptions, work: (deadline: WaitDeadline) => Promise<void>) {

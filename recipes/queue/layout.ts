@@ -6,7 +6,8 @@
 //   <state>delayed/<due>/[<order>/]<record>  an item that becomes due at <due>, in Unix milliseconds
 //   <state>claimed/<record>                  an item that is being processed
 //   <state>claims/<record>                   its consumer, leased; if only this key is deleted, the item is redelivered
-//   <state>poison/<record>                   a dead letter
+//   <state>claiming/pause                    who paused the queue, see pause.ts
+//   <state>poison/[<time>/]<record>          a dead letter that failed at <time>
 //   <state>reasons/<id>                      the reason for an item's last failure
 //   <state>ids/<id>                          the key of the item with a custom ID; empty and leased once it is done
 //   <state>writers/...                       idempotency keys, see values/idempotent-writer.ts
@@ -85,7 +86,8 @@ export class QueueLayout {
   readonly delayed: string;
   readonly claimed: string;
   readonly claims: string;
-  /** Common prefix of {@link claimed} and {@link claims}. */
+  readonly pause: string;
+  /** Common prefix of {@link claimed}, {@link claims} and {@link pause}, so that one watch sees their deletions. */
   readonly work: string;
   readonly deadLetters: string;
   readonly reasons: string;
@@ -108,6 +110,7 @@ export class QueueLayout {
     this.work = `${this.state}claim`;
     this.claimed = `${this.work}ed/`;
     this.claims = `${this.work}s/`;
+    this.pause = `${this.work}ing/pause`;
     this.deadLetters = `${this.state}poison/`;
     this.reasons = `${this.state}reasons/`;
     this.writers = `${this.state}writers`;
@@ -137,12 +140,32 @@ export class QueueLayout {
   /** The lowest key of a delayed item with this due time. */
   delayedStart = (dueMs: number): string => `${this.delayed}${digits(dueMs, 15)}/`;
 
+  /** The range of the delayed items that are due at a time. */
+  dueAt = (nowMs: number): { readonly from: string; readonly to: string } => ({
+    from: this.delayed,
+    to: this.delayedStart(Math.floor(nowMs) + 1),
+  });
+
+  /** The range of the other delayed items. "0" is the byte after "/". */
+  notDueAt = (nowMs: number): { readonly from: string; readonly to: string } => ({
+    from: this.dueAt(nowMs).to,
+    to: `${this.delayed.slice(0, -1)}0`,
+  });
+
   /** Returns a new key on every call. */
   delayedKey = (dueMs: number, record: ItemRecord): string =>
     `${this.delayedStart(dueMs)}${nextOrder(this.#clock)}/${recordText(record)}`;
 
-  deadLetterKey = (record: ItemRecord): string =>
-    this.deadLetters + recordText({ ...record, isSuspect: false, undecodableSinceMs: undefined });
+  deadLetterKey = (record: ItemRecord): string => {
+    const text = recordText({ ...record, isSuspect: false, undecodableSinceMs: undefined });
+    return `${this.deadLetters}${digits(Math.floor(this.#clock.wallMs()), 15)}/${text}`;
+  };
+
+  /** Returns when a dead letter failed, in Unix milliseconds, if its key has that time. */
+  failedMsOf = (key: string): number | undefined => {
+    const [time] = /^\d{15}(?=\/)/.exec(key.slice(this.deadLetters.length)) ?? [];
+    return time === undefined ? undefined : Number(time);
+  };
 
   reasonKey = (record: ItemRecord): string => this.reasons + (record.hasCustomId ? tagOf(record) : record.id);
 

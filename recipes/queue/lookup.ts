@@ -1,15 +1,18 @@
 // Finds items by ID and removes them, for deduplication, `cancel` and the dead-letter queue.
+import { inspect } from "node:util";
 import {
   type CallOptions,
   type Client,
   type Compare,
   compare,
+  InvalidArgumentError,
   type KeyInfo,
   type KeyValue,
   type Op,
   op,
   QuorateError,
 } from "../../sdk/index.ts";
+import { checkCallOptions } from "../../sdk/internal/options.ts";
 import {
   backoff,
   isFull,
@@ -41,6 +44,13 @@ export interface IndexEntry {
 }
 
 const pageSize = 2000;
+const maxIdBytes = 256;
+
+export function checkedId(id: string): string {
+  // Lone surrogates cannot be encoded in a key.
+  if (typeof id === "string" && id !== "" && Buffer.byteLength(id) <= maxIdBytes && !/\p{Cs}/u.test(id)) return id;
+  throw new InvalidArgumentError(`invalid id: expected a string of 1 to ${maxIdBytes} bytes, got ${inspect(id)}`);
+}
 
 function toStoredItem(layout: QueueLayout, info: KeyInfo | undefined): StoredItem | undefined {
   const record = info && layout.recordOf(info);
@@ -91,9 +101,25 @@ export interface ItemQuery {
   readonly id: string;
   /** Items in other states are treated as missing. */
   readonly states: readonly ItemState[];
+  /** An item that was stored later is not removed. */
+  readonly maxRevision?: bigint;
 }
 
-async function find(client: Client, layout: QueueLayout, query: ItemQuery, signal: AbortSignal) {
+/** Makes a write to a {@link Queue} conditional on what the caller has seen. */
+export interface RevisionLimit {
+  /** Leaves alone what was stored after this revision, such as an item that has failed again since it was listed. */
+  readonly maxRevision?: bigint | undefined;
+}
+
+/** Splits options into those of the call and the limit, which is the highest revision by default. */
+export function checkRevisionLimit(options: CallOptions & RevisionLimit, otherNames: readonly string[] = []) {
+  const call = checkCallOptions(options, ["maxRevision", ...otherNames]);
+  const { maxRevision = 2n ** 63n } = options;
+  if (typeof maxRevision === "bigint") return { call, maxRevision };
+  throw new InvalidArgumentError(`invalid maxRevision: expected a bigint, got ${typeof maxRevision}`);
+}
+
+export async function findItem(client: Client, layout: QueueLayout, query: ItemQuery, signal: AbortSignal) {
   const indexed = (await readIndex(client, layout, query.id, signal))?.item;
   if (indexed === undefined) return scan(client, layout, query, signal);
   return query.states.includes(indexed.state) ? indexed : undefined;
@@ -121,7 +147,24 @@ async function commitDirectly(client: Client, { conditions, writes }: Removal, d
   };
   const { succeeded } = await retry(deadline, (signal) => txn.commit({ signal }), { onFailure });
   if (succeeded || unconfirmed === undefined) return succeeded;
-  throw pendingWriteError("failed to confirm the removal of an item while the store is full", unconfirmed);
+  throw pendingWriteError("failed to confirm a removal while the store is full", unconfirmed);
+}
+
+/** Commits a removal exactly once, and returns whether it was applied. Deletes alone also work while the store is full. */
+export async function commitRemoval(
+  context: QueueContext,
+  layout: QueueLayout,
+  removal: Removal,
+  deadline: WaitDeadline,
+): Promise<boolean> {
+  try {
+    const writer = await connectedWriter(context, layout, deadline);
+    return (await writer.write({ ...removal, otherwise: [] }, deadline)).kind === "written";
+  } catch (error) {
+    if (!isFull(error)) throw error;
+    // A full store or prefix rejects the session and the idempotency key, but accepts deletes.
+    return commitDirectly(context.client, removal, deadline);
+  }
 }
 
 /**
@@ -138,8 +181,8 @@ export function removeItem(
   return waitForCluster(client, `queue ${name}`, options, async (deadline) => {
     const remove = async (layout: QueueLayout, commit: (removal: Removal) => Promise<boolean>) => {
       for (let attempt = 1; ; attempt++) {
-        const item = await retryRead(deadline, (signal) => find(client, layout, query, signal));
-        if (item === undefined) return "notFound";
+        const item = await retryRead(deadline, (signal) => findItem(client, layout, query, signal));
+        if (item === undefined || item.info.modRevision > (query.maxRevision ?? Infinity)) return "notFound";
         if (await retryRead(deadline, (signal) => isHeld(client, item, signal))) return "inFlight";
         const { key, modRevision } = item.info;
         const writes = [op.delete(key), ...(await retryRead(deadline, (signal) => getWrites(item, signal)))];

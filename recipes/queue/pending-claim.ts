@@ -44,15 +44,22 @@ export class PendingClaim {
   #claim: Claim | undefined;
 
   constructor(context: QueueContext, candidate: Candidate, ifNext: readonly Compare[], options: ClaimOptions) {
-    const { kv, record } = candidate;
+    const { kv, record, ifNotPaused } = candidate;
     const { layout, session, hasMarker, runTimeoutMs } = options;
     const text = recordText(record);
     this.#context = context;
     this.candidate = candidate;
     this.#options = options;
     this.#claimKey = layout.claims + text;
-    this.#mark = describeHolder(session.client, uniquePart(session.client, session.id), { runTimeoutMs });
-    this.conditions = [compare(kv.key).modRevision("==", kv.modRevision), ...(hasMarker ? [layout.ifMarked] : [])];
+    this.#mark = describeHolder(session.client, uniquePart(session.client, session.id), {
+      runTimeoutMs,
+      obeysPause: true,
+    });
+    this.conditions = [
+      compare(kv.key).modRevision("==", kv.modRevision),
+      ifNotPaused,
+      ...(hasMarker ? [layout.ifMarked] : []),
+    ];
     this.ifNext = ifNext;
     this.writes = [
       op.delete(kv.key),
@@ -72,7 +79,7 @@ export class PendingClaim {
     return this.#outcome === "unknown" ? "unknown" : "notClaimed";
   }
 
-  /** `undefined` if another consumer claimed the item first, or it is no longer next. */
+  /** `undefined` if another consumer claimed the item first, it is no longer next, or the queue was paused. */
   get claim(): Claim | undefined {
     return this.#claim;
   }

@@ -1,6 +1,5 @@
 // A work queue with at-least-once delivery. See layout.ts for the stored format.
 
-import { inspect } from "node:util";
 import { backoffMs, noJitter } from "../../lib/time/backoff.ts";
 import { type EncodedValue, encodeForWrite, toMs, validationOf } from "../../sdk/for-recipes.ts";
 import {
@@ -33,7 +32,9 @@ import { Decoder } from "./decoder.ts";
 import { Fetcher, type FetcherOptions } from "./fetcher.ts";
 import { type QueueItem, toDelayMs } from "./item.ts";
 import { defaultPriority, generateId, maxPriority } from "./layout.ts";
-import { removeItem } from "./lookup.ts";
+import { getItem, listItems, type QueueEntry, type QueueListOptions } from "./listing.ts";
+import { checkedId, type RevisionLimit, removeItem } from "./lookup.ts";
+import { getPause, pauseQueue, type QueuePause, resumeQueue } from "./pause.ts";
 import { Producer } from "./producer.ts";
 import { StoredLayout } from "./stored-layout.ts";
 
@@ -88,7 +89,6 @@ export interface AddOptions extends CallOptions {
 const maxRetryDelayMs = 3_600_000;
 /** Leaves room within the server's 1.5 MiB request limit for the operations that later move the item. */
 const maxValueBytes = 2 ** 20;
-const maxIdBytes = 256;
 const addOptionNames = ["id", "priority", "delay"];
 
 /**
@@ -112,7 +112,7 @@ const addOptionNames = ["id", "priority", "delay"];
 export class Queue<T = string> {
   /** The name given at creation, from which the keys in the store are derived. */
   readonly name: string;
-  /** Items that reached `retry.maxAttempts` or `decodeTimeout`. They can be listed, retried or discarded. */
+  /** Items that reached `retry.maxAttempts` or `decodeTimeout`, or failed permanently. They can be listed, retried or discarded. */
   readonly deadLetters: DeadLetterQueue<T>;
   readonly #codec: Codec<T>;
   readonly #context: QueueContext;
@@ -263,11 +263,11 @@ export class Queue<T = string> {
    */
   async inspect(options: CallOptions = {}): Promise<{
     /**
-     * Items ready for delivery. Includes keys of nested queues whose next name segment starts with a digit, such as
-     * `jobs/2`.
+     * Items ready for delivery, including delayed ones that are due by this process's clock. Also includes keys of nested
+     * queues whose next name segment starts with a digit, such as `jobs/2`.
      */
     readonly ready: number;
-    /** Items that were added with a delay or are waiting for redelivery. */
+    /** Items that were added with a delay or are waiting for redelivery, and are not due yet. */
     readonly delayed: number;
     /** Items that are being processed. */
     readonly claimed: number;
@@ -277,11 +277,79 @@ export class Queue<T = string> {
     const { client } = this.#context;
     return waitForCluster(client, `queue ${this.name}`, options, async (deadline) => {
       const layout = await this.#context.layout.get("read", deadline);
-      const counts = [layout.delayed, layout.claimed, layout.deadLetters].map((prefix) => op.count({ prefix }));
-      const { responses } = await readTxn(client, deadline, [op.count(layout.ready), ...counts]);
-      const [ready = 0, delayed = 0, claimed = 0, deadLetters = 0] = responses;
-      return { ready, delayed, claimed, deadLetters };
+      const nowMs = client.clock.wallMs();
+      const { responses } = await readTxn(client, deadline, [
+        op.count(layout.ready),
+        op.count(layout.dueAt(nowMs)),
+        op.count(layout.notDueAt(nowMs)),
+        op.count({ prefix: layout.claimed }),
+        op.count({ prefix: layout.deadLetters }),
+      ]);
+      const [ready, due, delayed, claimed, deadLetters] = responses;
+      return { ready: ready + due, delayed, claimed, deadLetters };
     });
+  }
+
+  /**
+   * Returns a page of items, without claiming them. Delayed items are sorted by their due times, and dead letters by when
+   * they failed. Pages are not a snapshot: an item that changes its state meanwhile can be missed or listed twice.
+   *
+   * @returns `next` is set if more items may follow; pass it as `after`. One call reads at most 10,000 items or 32 MiB, so
+   *   such a page can be short or empty.
+   * @throws {TimeoutError} `timeout` (default: 30 s) elapsed. `AbortError` if `signal` aborted.
+   * @example
+   * const { items } = await mails.list({ state: "dead", match: "user@example.com" });
+   * for (const { id } of items) await mails.deadLetters.retry(id);
+   */
+  async list(
+    options: QueueListOptions = {},
+  ): Promise<{ readonly items: readonly QueueEntry<T>[]; readonly next: string | undefined }> {
+    return listItems(this.#context, this.#codec, options);
+  }
+
+  /**
+   * Returns the item with an ID in any state, or `undefined`. It is found as by {@link cancel}.
+   *
+   * @throws {TimeoutError} `timeout` (default: 30 s) elapsed. `AbortError` if `signal` aborted.
+   */
+  async get(id: string, options: CallOptions = {}): Promise<QueueEntry<T> | undefined> {
+    return getItem(this.#context, this.#codec, checkedId(id), options);
+  }
+
+  /**
+   * Pauses the queue until {@link resume}, also across deploys. Once this resolves, no item is claimed. Claimed items are
+   * still processed, and items can still be added. Consumers in Go or with an earlier SDK ignore the pause.
+   *
+   * @param options.by Who pauses it, in at most 200 characters. Default: the host name and process ID.
+   * @param options.reason Why, in at most 200 characters.
+   * @returns `false` if the queue was paused already. That pause is kept.
+   * @throws {QuorateError} `FAILED_PRECONDITION` if a consumer with an earlier SDK holds an item. An idle one cannot be seen,
+   *   and neither can one in Go.
+   * @throws {TimeoutError} `timeout` (default: 30 s) elapsed. `AbortError` if `signal` aborted.
+   */
+  async pause(
+    options: CallOptions & { readonly by?: string | undefined; readonly reason?: string | undefined } = {},
+  ): Promise<boolean> {
+    return pauseQueue(this.#context, options);
+  }
+
+  /**
+   * Ends a pause, even if the store is full.
+   *
+   * @returns `false` if the queue was not paused, or was paused after `maxRevision`.
+   * @throws {TimeoutError} `timeout` (default: 30 s) elapsed. `AbortError` if `signal` aborted.
+   */
+  async resume(options: CallOptions & RevisionLimit = {}): Promise<boolean> {
+    return resumeQueue(this.#context, options);
+  }
+
+  /**
+   * Returns who paused the queue, or `undefined` if it is not paused.
+   *
+   * @throws {TimeoutError} `timeout` (default: 30 s) elapsed. `AbortError` if `signal` aborted.
+   */
+  async getPause(options: CallOptions = {}): Promise<QueuePause | undefined> {
+    return getPause(this.#context, options);
   }
 
   #openSource(context: QueueContext, settings: FetcherOptions): ItemSource<T> {
@@ -309,10 +377,4 @@ export class Queue<T = string> {
     const text = `invalid item for queue ${this.name}: expected at most ${maxValueBytes} bytes, got ${encoded.byteLength}`;
     throw new InvalidArgumentError(`${text}; store the payload elsewhere and enqueue a reference`);
   }
-}
-
-function checkedId(id: string): string {
-  // Lone surrogates cannot be encoded in a key.
-  if (typeof id === "string" && id !== "" && Buffer.byteLength(id) <= maxIdBytes && !/\p{Cs}/u.test(id)) return id;
-  throw new InvalidArgumentError(`invalid id: expected a string of 1 to ${maxIdBytes} bytes, got ${inspect(id)}`);
 }

@@ -141,6 +141,6 @@ function toNextItems(layout: QueueLayout, { ready, revision }: Backlog, startMs:
   return [...Map.groupBy(small, ({ record }) => record.priority)].flatMap(([priority, items]) => {
     // Within a priority, new items are stored behind the others.
     const ifNext = [ifUnwritten(layout.ready.from, layout.readyStart(priority, 0n)), ...ifNoneDue];
-    return items.map(({ kv, record }) => ({ kv, record, layout, ifNext }));
+    return items.map(({ kv, record, ifNotPaused }) => ({ kv, record, ifNotPaused, layout, ifNext }));
   });
 }

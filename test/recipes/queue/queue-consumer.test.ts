@@ -84,7 +84,7 @@ eachTarget((world) => {
     await consumer.close();
     await proxied.client.close();
     // On a slow machine the claim's response arrives first, and the item is processed.
-    assert.deepEqual(await direct.inspect(), { ...emptyCounts, delayed: 1 - seen.length });
+    assert.deepEqual(await direct.inspect(), { ...emptyCounts, ready: 1 - seen.length });
   });
 
   test("an item is redelivered if its handler lost an unrelated lock", async () => {
@@ -130,7 +130,7 @@ simulate("suspects run one at a time, across queues", async (world) => {
   queue.consume(handlers.handle, { concurrency: 4, gracePeriod: 0 });
   await handlers.waitFor("running");
   await client.lease.revoke(session.id);
-  await waitFor("both are requeued", async () => (await queue.inspect()).delayed === 2);
+  await waitFor("both are requeued", async () => (await queue.inspect()).ready === 2);
   await queue.add("next");
   await handlers.waitFor("next", "running", "suspect 1");
   for (const value of ["next", "running"]) handlers.finish(value);

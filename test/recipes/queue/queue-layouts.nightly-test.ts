@@ -72,7 +72,7 @@ eachTarget((world) => {
       const name = `${world.prefix()}mails`;
       const leaseId = await writeGoQueue(client, name);
       const queue = new Queue(client, name, { keyLayout });
-      assert.deepEqual(await queue.inspect(), { ready: 1, delayed: 2, claimed: 2, deadLetters: 1 });
+      assert.deepEqual(await queue.inspect(), { ready: 2, delayed: 1, claimed: 2, deadLetters: 1 });
       const letter = { id: "8.0a1b2c3d", value: "dead", priority: 100, failures: 5, reason: "Error: no" };
       assert.deepEqual(await queue.deadLetters.list(), [letter]);
       await queue.add("new");

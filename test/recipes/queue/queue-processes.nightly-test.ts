@@ -53,7 +53,7 @@ eachTarget((world) => {
     worker.signal("SIGTERM");
     assert.deepEqual(await worker.closed, [1, null], worker.output);
     assert.match(worker.stderr, /failed to stop the consumer of queue .*: its work in flight was interrupted/);
-    assert.deepEqual(await queue.inspect(), { ...emptyCounts, delayed: 1 });
+    assert.deepEqual(await queue.inspect(), { ...emptyCounts, ready: 1 });
     assert.equal((await queue.take()).attempt, 1);
   });
 });

@@ -315,6 +315,10 @@ simulate("without any option, hung callbacks and items that wait for long are re
   await starved.addAll(["a", "b"]);
   starved.consume(() => sleep(minuteMs));
   await new Queue(client, "overdue").add("due", { delay: 1 });
+  const paused = new Queue(client, "paused");
+  await paused.add("a");
+  await paused.pause();
+  paused.consume(() => undefined);
   const taken = new Queue(client, "taken");
   await taken.addAll(["done", "forgotten"]);
   await (await taken.take()).done();

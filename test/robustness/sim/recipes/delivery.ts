@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { Counter, Queue, type QueueItem, Topic } from "../../../../recipes/index.ts";
 import { op, QuorateError } from "../../../../sdk/index.ts";
 import type { SimCluster } from "../sim-cluster.ts";
-import { type App, valuesOf, type Workload } from "./app.ts";
+import { type App, changesOf, valuesOf, type Workload } from "./app.ts";
 
 /** What callers were told about their operations. One that is pending when its process crashes stays `unknown`. */
 export class Outcomes {
@@ -61,6 +61,29 @@ const emptyQueue = { ready: 0, delayed: 0, claimed: 0, deadLetters: 0 };
 
 const waitOf = (app: App) => ({ timeout: app.pick([500, 3000, 30_000]) });
 
+/** Pauses a queue now and then, and resumes it unless the process dies. */
+function pauseAtTimes(app: App, queue: Queue, intervalMs: number): Promise<void> {
+  return app.repeat(intervalMs, async () => {
+    await queue.pause(waitOf(app));
+    await app.dwell(app.pick([10, 1000]));
+    await queue.resume(waitOf(app));
+  });
+}
+
+/** Ends any pause, waits until the queue is empty, and checks that no item was claimed during a pause. */
+async function drain(cluster: SimCluster, app: App, queue: Queue, state: string): Promise<void> {
+  await app.eventually(async () => {
+    await queue.resume();
+    assert.deepEqual(await queue.inspect(), emptyQueue);
+  });
+  let isPaused = false;
+  for (const { kind, keyValue, revision } of changesOf(cluster, `${state}claim`)) {
+    if (keyValue.key === `${state}claiming/pause`) isPaused = kind === "put";
+    else assert(!isPaused || kind === "delete", `${keyValue.key} was claimed during a pause, at revision ${revision}`);
+    if (isPaused && kind === "delete") cluster.world.note("item settled during a pause");
+  }
+}
+
 export const queue: Workload = (cluster) => {
   const { note, scheduler } = cluster.world;
   const outcomes = new Outcomes();
@@ -113,7 +136,7 @@ export const queue: Workload = (cluster) => {
   return {
     async run(app) {
       const queue = open(app);
-      const producing = app.repeat(1500, () => produce(app, queue));
+      const producing = Promise.all([app.repeat(1500, () => produce(app, queue)), pauseAtTimes(app, queue, 15_000)]);
       const consume = (item: QueueItem<string>): Promise<void> => {
         tokens.record(item);
         return handle(app, item);
@@ -123,7 +146,7 @@ export const queue: Workload = (cluster) => {
       await producing;
     },
     async verify(app) {
-      await app.eventually(async () => assert.deepEqual(await open(app).inspect(), emptyQueue));
+      await drain(cluster, app, open(app), keyLayout === "go" ? "__queue//" : "queue//");
       outcomes.verify(valuesOf(cluster, "data/queue"));
     },
   };
@@ -153,10 +176,10 @@ export const backlog: Workload = (cluster) => {
     run(app) {
       const queue = open(app);
       queue.consume(handle, { concurrency: 8 }).on("failure", () => undefined);
-      return app.repeat(8000, () => produce(app, queue));
+      return Promise.all([app.repeat(8000, () => produce(app, queue)), pauseAtTimes(app, queue, 15_000)]);
     },
     async verify(app) {
-      await app.eventually(async () => assert.deepEqual(await open(app).inspect(), emptyQueue));
+      await drain(cluster, app, open(app), "backlog//");
       assert.deepEqual(
         confirmed.filter((value) => !delivered.has(value)),
         [],

@@ -1,21 +1,18 @@
-// Requeues all dead letters of a queue, many per transaction.
+// Requeues or discards all dead letters of a queue, many per transaction.
 
 import { toMs } from "../../sdk/for-recipes.ts";
 import { bytesCodec, type CallOptions, compare, type KeyInfo, type Op, op } from "../../sdk/index.ts";
 import { reasonOf, unconfirmedError } from "../errors.ts";
 import { backoff, readTxn, retryRead, type WaitDeadline, waitForCluster } from "../internal/waiting.ts";
-import { connectedWriter, type QueueContext } from "./context.ts";
+import { cleanUpSoon } from "./cleanup.ts";
+import type { QueueContext } from "./context.ts";
 import { dueImmediately, type ItemRecord, type QueueLayout } from "./layout.ts";
+import { commitRemoval } from "./lookup.ts";
 
 /** The server counts the whole range for each request, so the keys are listed in large pages. */
 const pageSize = 2000;
 /** An item takes up to four operations. Within the server's defaults of 128 operations and 1.5 MiB per transaction. */
 const maxBatch = { items: 25, bytes: 2 ** 19 } as const;
-
-export interface RetryProgress {
-  readonly retried: number;
-  readonly total: number;
-}
 
 /** Returns the operations that store a dead letter as a due item without failures. The caller deletes the old key. */
 export function requeueOps(layout: QueueLayout, record: ItemRecord, value: Uint8Array): readonly Op<unknown>[] {
@@ -23,35 +20,45 @@ export function requeueOps(layout: QueueLayout, record: ItemRecord, value: Uint8
   return [op.delete(layout.reasonKey(record)), ...layout.store(layout.delayedKey(dueImmediately, reset), reset, value)];
 }
 
-export class RetryAll {
+const actions = {
+  retry: { participle: "requeued", ops: requeueOps },
+  discard: { participle: "discarded", ops: (layout: QueueLayout, record: ItemRecord) => layout.forget(record) },
+} as const;
+
+export class DeadLetterSweep {
   readonly #context: QueueContext;
+  readonly #action: keyof typeof actions;
   readonly #signal: AbortSignal | undefined;
   /** Monotonic time at which the caller's `timeout` elapses, if there is one. */
   readonly #endMs: number | undefined;
-  #retried = 0;
+  #moved = 0;
 
-  constructor(context: QueueContext, { signal, timeout }: CallOptions) {
+  constructor(context: QueueContext, action: keyof typeof actions, { signal, timeout }: CallOptions) {
+    this.#action = action;
     this.#context = context;
     this.#signal = signal;
     this.#endMs = timeout === undefined ? undefined : context.client.clock.nowMs() + toMs(timeout, "timeout");
   }
 
-  /** Returns the number of items that were requeued. */
-  async run(onProgress: ((progress: RetryProgress) => void) | undefined): Promise<number> {
+  /** Returns the number of items that were requeued or discarded. */
+  async run(maxRevision: bigint, onProgress: (moved: number, total: number) => unknown): Promise<number> {
     const { layout, total, revision } = await this.#step((deadline) => this.#count(deadline));
     try {
-      for await (const page of this.#pages(layout, revision)) {
+      for await (const page of this.#pages(layout, revision < maxRevision ? revision : maxRevision)) {
         while (page.length > 0) {
           const batch = page.slice(0, maxBatch.items);
-          page.splice(0, await this.#step((deadline) => this.#requeue(layout, batch, deadline)));
-          await onProgress?.({ retried: this.#retried, total });
+          page.splice(0, await this.#step((deadline) => this.#move(layout, batch, deadline)));
+          await onProgress(this.#moved, total);
         }
       }
-      return this.#retried;
+      return this.#moved;
     } catch (error) {
-      if (this.#retried === 0) throw error;
-      const text = `failed to retry all dead letters of queue ${this.#context.name}: ${reasonOf(error)}`;
-      throw unconfirmedError(error, `${text}; ${this.#retried} of ${total} were requeued, and a second call continues`);
+      if (this.#moved === 0) throw error;
+      const text = `failed to ${this.#action} all dead letters of queue ${this.#context.name}: ${reasonOf(error)}`;
+      const progress = `${this.#moved} of ${total} were ${actions[this.#action].participle}`;
+      throw unconfirmedError(error, `${text}; ${progress}, and a second call continues`);
+    } finally {
+      cleanUpSoon(this.#context);
     }
   }
 
@@ -84,8 +91,8 @@ export class RetryAll {
     }
   }
 
-  /** Requeues as many of the leading `keys` as fit into a transaction. Returns how many it has dealt with. */
-  async #requeue(layout: QueueLayout, keys: readonly KeyInfo[], deadline: WaitDeadline): Promise<number> {
+  /** Moves as many of the leading `keys` as fit into a transaction. Returns how many it has dealt with. */
+  async #move(layout: QueueLayout, keys: readonly KeyInfo[], deadline: WaitDeadline): Promise<number> {
     const { client } = this.#context;
     const gets = keys.map(({ keyBytes }) => op.get(keyBytes, { codec: bytesCodec }));
     for (let attempt = 1; ; attempt++) {
@@ -107,11 +114,10 @@ export class RetryAll {
       const conditions = letters.map(({ key, modRevision }) => compare(key).modRevision("==", modRevision));
       const writes = letters.flatMap(({ key, record, value }) => [
         op.delete(key),
-        ...requeueOps(layout, record, value),
+        ...actions[this.#action].ops(layout, record, value),
       ]);
-      const writer = await connectedWriter(this.#context, layout, deadline);
-      if ((await writer.write({ conditions, writes, otherwise: [] }, deadline)).kind === "written") {
-        this.#retried += letters.length;
+      if (await commitRemoval(this.#context, layout, { conditions, writes }, deadline)) {
+        this.#moved += letters.length;
         return count;
       }
       await backoff(client, attempt, deadline.signal);
