@@ -42,17 +42,34 @@ eachServer((world) => {
     await new Queue(client, "ready").add("a");
     await new Queue(client, "stranded").add("a");
     await crash(client, "stranded", 1);
+    const paused = new Queue(client, "paused");
+    await paused.add("a");
+    await paused.pause();
+    const retried = new Queue(client, "retried");
+    await retried.add("a");
+    await (await retried.take()).deadLetter("no");
+    await retried.deadLetters.retryAll();
+    assert((await diagnose()).includes("retried queue.idle"));
+    const busy = new Queue(client, "busy");
+    await busy.add("a");
+    const consumer = busy
+      .consume(({ signal }) => once(signal, "abort"), { runTimeout: "1h" })
+      .on("warning", () => undefined);
+    t.after(() => consumer.close({ timeout: 0 }));
+    await waitFor("the handler runs", () => consumer.inFlight === 1);
+    await busy.add("b", { delay: "1m" });
     const laterMs = Date.now() + 10 * 60_000;
     t.mock.method(doctor.clock, "wallMs", () => laterMs);
-    // etcd does not record the age of a ready item.
-    const waiting = world.name === "etcd" ? "queue.idle" : "queue.waiting";
     assert.deepEqual(await diagnose(), [
-      "due queue.waiting",
+      "busy queue.waiting",
+      "due queue.idle",
       "failing queue.deadLetters",
       "hung queue.slow",
       "overrun queue.slow",
-      `ready ${waiting}`,
-      `stranded ${waiting}`,
+      "paused queue.paused",
+      "ready queue.idle",
+      "retried queue.idle",
+      "stranded queue.idle",
     ]);
   });
 });
