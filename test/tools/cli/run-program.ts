@@ -55,7 +55,11 @@ export async function runProgram(
 /** Runs a client command in this process, which is much faster than spawning it. */
 export async function runInProcess(
   args: readonly string[],
-  options: Pick<RunOptions, "input" | "env"> & { readonly isTerminal?: boolean } = {},
+  options: Pick<RunOptions, "input" | "env"> & {
+    readonly isTerminal?: boolean;
+    /** Makes stdout a terminal of this width. */
+    readonly columns?: number | undefined;
+  } = {},
 ): Promise<ProcessResult> {
   const [stdout, stderr]: [Buffer[], Buffer[]] = [[], []];
   const collect = (chunks: Buffer[]): Writable =>
@@ -65,10 +69,10 @@ export async function runInProcess(
         done();
       },
     });
-  const { input = "", env = {}, isTerminal = false } = options;
+  const { input = "", env = {}, isTerminal = false, columns } = options;
   const status = await runClient(args, {
     input: Object.assign(Readable.from(input.length === 0 ? [] : [Buffer.from(input)]), { isTTY: isTerminal }),
-    output: collect(stdout),
+    output: Object.assign(collect(stdout), { isTTY: columns !== undefined, columns }),
     errors: collect(stderr),
     environment: { ...longTimeouts, ...env },
   });

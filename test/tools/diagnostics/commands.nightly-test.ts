@@ -17,11 +17,17 @@ test("doctor prints JSON in a pipe or text on request, and sets the exit status"
   assert.equal(well.status, 0, well.stderr);
   assert(findings.some(({ code, level }) => code === "quorum.single" && level === "note"));
   const told = await runInProcess(["--endpoints", server.endpoint, "doctor", "-w", "simple"]);
-  assert.match(told.stdout.toString(), /^· The cluster has one voting member .*\n✔ /);
+  assert.match(
+    told.stdout.toString(),
+    /^· The cluster has one voting member [^✔]*\nHealthy: no problems, .* passed \(see --all\)\.\n$/,
+  );
+  const all = await runInProcess(["--endpoints", server.endpoint, "doctor", "-w", "simple", "--all"]);
+  assert.equal(`${all.stdout}`.match(/^✔ /gm)?.length, findings.filter(({ level }) => level === "good").length);
   assert.equal((await runInProcess(["--endpoints", server.endpoint, "doctor", "-w", "table"])).status, 4);
 
   const gone = await runInProcess(["--endpoints", "127.0.0.1:1", "doctor", "-w", "simple"]);
   assert.equal(gone.status, 1);
+  assert.match(gone.stdout.toString(), /\nUnhealthy: 1 problem, no warnings\.\n$/);
   assert.match(
     gone.stdout.toString(),
     /^✖ http:\/\/127\.0\.0\.1:1 is unreachable: connection refused\.\n· .* --endpoints/,

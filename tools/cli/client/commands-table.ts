@@ -16,7 +16,7 @@ export const commandSections: { readonly [title: string]: CommandTable<Command> 
     ["import", () => import("../commands/import.ts")],
     ["undo", () => import("../commands/undo.ts")],
   ]),
-  "Coordination, services and configuration": new Map([
+  Applications: new Map([
     ["run", () => import("../commands/run.ts")],
     ["lock", () => import("../commands/lock.ts")],
     ["elect", () => import("../commands/elect.ts")],
@@ -47,10 +47,11 @@ export const commandSections: { readonly [title: string]: CommandTable<Command> 
     ["top", () => import("../commands/top.ts")],
     ["history", () => import("../commands/history.ts")],
     ["explain", () => import("../commands/explain.ts")],
+    ["console", () => import("../commands/console.ts")],
     ["check", () => import("../commands/check.ts")],
     ["hashkv", () => import("../commands/snapshot-file.ts")],
   ]),
-  "Security and limits": new Map([
+  "Access and limits": new Map([
     ["auth", () => import("../commands/auth.ts")],
     ["app", () => import("../commands/app.ts")],
     ["user", () => import("../commands/user.ts")],
@@ -60,8 +61,7 @@ export const commandSections: { readonly [title: string]: CommandTable<Command> 
     ["quota", () => import("../commands/quota.ts")],
     ["rate-limit", () => import("../commands/quota.ts")],
   ]),
-  "Console and proxies": new Map([
-    ["console", () => import("../commands/console.ts")],
+  Proxies: new Map([
     ["registry", () => import("../commands/registry.ts")],
     ["gateway", () => import("../commands/gateway.ts")],
     ["grpc-proxy", () => import("../commands/grpc-proxy.ts")],

@@ -9,10 +9,12 @@ import type { CommandContext } from "./context.ts";
 import { allowUnterminatedFlag } from "./global-flags.ts";
 import { scopeOf } from "./scope.ts";
 
+/** @param verdict The last line of the text. */
 export async function printFindings(
   { flags, io, out }: CommandContext,
   findings: readonly Finding[],
   answer: Printable,
+  verdict?: string,
 ): Promise<void> {
   const isTerminal = (io.output as Partial<NodeJS.WriteStream>).isTTY === true;
   const format = flags.isSet("write-out") ? flags.string("write-out") : isTerminal ? "simple" : "json";
@@ -21,7 +23,7 @@ export async function printFindings(
   const typable = findings.map((finding) =>
     finding.advice === undefined ? finding : { ...finding, advice: withNpxPrefix(finding.advice, io.environment) },
   );
-  await out.writeUnescaped(findingsText(typable, isColored));
+  await out.writeUnescaped(findingsText(typable, isColored) + (verdict === undefined ? "" : `${verdict}\n`));
 }
 
 /** Connection flags whose values are not secret. */

@@ -8,6 +8,7 @@ import { globalFlags } from "./global-flags.ts";
 /** Returns help for the command named by `words`, or else a list of the commands that start with them. */
 export async function helpText(words: readonly string[]): Promise<string> {
   if (words.length === 0) return overview();
+  if (words.length === 1 && words[0] === "all") return fullOverview();
   const name = words.join(" ");
   const commands = await loadCommands(commandTable, words[0]);
   const command = commands.find((candidate) => candidate.name === name);
@@ -25,7 +26,33 @@ async function overviewRow(word: string): Promise<string> {
   return row(`${word} ...`, family.map(({ name }) => name.slice(word.length + 1)).join(", "));
 }
 
+/** What an application team does, and the command for it. */
+const dailyJobs: { readonly [word: string]: string } = {
+  service: "List, drain and register the instances of services",
+  config: "Publish, compare and roll back configuration",
+  job: "Inspect, run and pause schedules and singletons",
+  queue: "Read items, retry dead letters and pause queues",
+  lock: "Run a command under a lock",
+  app: "Give applications their credentials and permissions",
+  explain: "Find out why a lock, queue or service is stuck",
+  doctor: "Check the cluster and its applications",
+  console: "Do most of this in a browser",
+};
+
+/** Fits on one screen, and loads no command. */
 async function overview(): Promise<string> {
+  const parser = createYargs().usage("quorate <command> [flags]");
+  for (const [word, job] of Object.entries(dailyJobs)) parser.epilog(`  ${word.padEnd(9)}\t${job}`);
+  parser.epilog("").epilog(row("Server:", "serve (the default command)"));
+  for (const [title, table] of Object.entries(commandSections)) {
+    const others = [...table.keys()].filter((word) => !Object.hasOwn(dailyJobs, word));
+    parser.epilog(row(`${title}:`, others.join(", ")));
+  }
+  parser.epilog("\nRun 'quorate <command> --help' for details, or 'quorate help all' for a list.");
+  return `${await parser.getHelp()}\n`;
+}
+
+async function fullOverview(): Promise<string> {
   const parser = createYargs().usage("quorate <command> [flags]");
   parser.epilog("Server:").epilog(row("serve", "Runs a cluster member (the default command)"));
   for (const [title, table] of Object.entries(commandSections)) {

@@ -18,8 +18,10 @@ import type { Io } from "./io.ts";
 import { Output } from "./output.ts";
 import { checkResultFormat } from "./output-format.ts";
 import { flagsOf, type Parsed, parseCommand, UsageError } from "./parse-command.ts";
+import { permissionAdvice } from "./permission-advice.ts";
 import { scopeOf } from "./scope.ts";
 import { resolveNamespace, selectContext, targetNotice } from "./select-context.ts";
+import { withTerminal } from "./terminal.ts";
 import { servicePrefixWarning, variableWarnings } from "./variables.ts";
 
 /** Resolves with the exit status. */
@@ -30,7 +32,7 @@ export async function runClient(args: readonly string[], io: Io): Promise<number
     if (parsed.kind === "help") {
       const { helpText } = await import("./help.ts");
       await out.write(await helpText(parsed.words));
-    } else await runCommand(parsed, io, out);
+    } else await withTerminal(io, () => runCommand(parsed, io, out));
     await out.flush();
     out.check();
     return 0;
@@ -73,6 +75,11 @@ async function runCommand(
   try {
     await command.run(context);
   } catch (error) {
+    const reason = error instanceof CommandError ? error.cause : error;
+    const isDenied = reason instanceof AuthError && reason.code === "PERMISSION_DENIED";
+    const declaration = isDenied ? permissionAdvice(command.name, args.slice(0, dashAt)) : undefined;
+    if (declaration !== undefined)
+      throw new CommandError(`${messageOf(error)}\n${declaration}`, exitStatus.error, { cause: error });
     const explain = (cause: unknown): unknown => withConnectionAdvice(cause, context, explicit, local);
     const failure = error instanceof UnfinishedError ? withRemedy(error, explain) : explain(error);
     if (failure instanceof CommandError || failure instanceof QuorateError)

@@ -7,14 +7,16 @@ import { SilentExit } from "../client/command-error.ts";
 import { readTls } from "../client/connect.ts";
 import type { CommandContext } from "../client/context.ts";
 import { printFindings, rootCommands, withFlags } from "../client/diagnosis-output.ts";
+import { flag } from "../flag.ts";
 
 export const commands: readonly Command[] = [
   {
     name: "doctor",
     summary: "Diagnoses the cluster and suggests fixes",
     details:
-      "Also works with etcd. Prints text on a terminal and JSON otherwise. Exits with status 1 if it " +
-      "finds a problem; warnings do not affect the status.",
+      "Also works with etcd. Prints text that ends with a verdict on a terminal, and otherwise JSON, which always has the " +
+      "checks that passed. Exits with status 1 if it finds a problem; warnings do not affect the status.",
+    flags: [flag.boolean("all", "Also prints the checks that passed")],
     run,
   },
 ];
@@ -30,6 +32,16 @@ function hasRootRole(client: Client, timeout: number): Promise<boolean | undefin
 export const isTimeout = ({ code, values }: Finding): boolean =>
   code === "member.unresponsive" || String(values["reason"]).includes("timed out");
 
+/** Returns a line such as `Unhealthy: 1 problem, 2 warnings, 5 checks passed (see --all).` */
+function verdictOf(findings: readonly Finding[], isAll: boolean): string {
+  const countOf = (level: Finding["level"]): number => findings.filter((finding) => finding.level === level).length;
+  const counted = (count: number, noun: string): string => `${count || "no"} ${noun}${count === 1 ? "" : "s"}`;
+  const [problems, warnings, passed] = [countOf("problem"), countOf("warning"), countOf("good")];
+  const state = problems > 0 ? "Unhealthy" : warnings > 0 ? "Needs attention" : "Healthy";
+  const checks = passed === 0 ? "" : `, ${counted(passed, "check")} passed${isAll ? "" : " (see --all)"}`;
+  return `${state}: ${counted(problems, "problem")}, ${counted(warnings, "warning")}${checks}.`;
+}
+
 async function run(context: CommandContext): Promise<void> {
   context.expectAtMost(0, "doctor takes no arguments");
   const { flags } = context;
@@ -41,7 +53,9 @@ async function run(context: CommandContext): Promise<void> {
     ? await hasRootRole(client, timeoutMs)
     : undefined;
   const findings = withFlags(context, found, isRoot);
-  await printFindings(context, findings, { kind: "findings", findings });
   if (findings.some(isTimeout)) context.warn(`A check got no response within ${timeoutMs} ms (--dial-timeout).`);
+  const isAll = flags.boolean("all");
+  const shown = findings.filter(({ level }) => isAll || level !== "good");
+  await printFindings(context, shown, { kind: "findings", findings }, verdictOf(findings, isAll));
   if (findings.some(({ level }) => level === "problem")) throw new SilentExit(1);
 }

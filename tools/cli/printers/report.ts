@@ -2,7 +2,7 @@
 import { escapeControls, escapeControlsInLines } from "../../../lib/text/escape-controls.ts";
 import { CommandError, exitStatus } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";
-import { drawTable } from "./table.ts";
+import { fittedTable } from "./fitted-table.ts";
 
 /** @throws CommandError if --write-out names a format other than json, simple or table. */
 export function checkOutputFormat({ format }: CommandContext): void {
@@ -26,7 +26,7 @@ export { escapeControls };
 export const lines = (texts: readonly string[]): string => texts.map((text) => `${escapeControls(text)}\n`).join("");
 
 export const table = (headings: readonly string[], rows: readonly (readonly (string | number)[])[]): string =>
-  drawTable(
+  fittedTable(
     headings,
     rows.map((row) => row.map(String)),
   );

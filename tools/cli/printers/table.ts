@@ -1,8 +1,9 @@
-// `-w table`: etcdctl's table layout, with centered headings and right-aligned cells.
+// `-w table`. etcdctl's commands keep its layout at any width, with centered headings and right-aligned cells.
 
 import stringWidth from "string-width";
 import { escapeControls } from "../../../lib/text/escape-controls.ts";
 import { goDuration } from "../../../lib/text/go-text.ts";
+import { type Alignment, alignRight, fittedTable, frame, naturalWidths } from "./fitted-table.ts";
 import type { Views } from "./printable.ts";
 import { memberCells, snapshotCells, statusCells } from "./simple.ts";
 
@@ -41,7 +42,7 @@ export const tableViews: Views = {
       list.map(({ endpoint, hash }) => [endpoint, String(hash.hash)]),
     ),
   "service-list": ({ services }) =>
-    drawTable(
+    fittedTable(
       ["Service", "Instances", "Unhealthy", "Drained", "Last Change"],
       services.map(({ name, instances, unhealthy, drained, revision }) => [
         name,
@@ -50,7 +51,7 @@ export const tableViews: Views = {
       ]),
     ),
   "service-show": ({ instances }) =>
-    drawTable(
+    fittedTable(
       ["Address", "Zone", "Weight", "State", "Reason", "Since", "Expires In", "Metadata"],
       instances.map(({ address, id, kind, zone, weight, state, reason, registeredAt, remainingMs, metadata }) => [
         kind === "persistent" && id !== address ? `${address} (${id})` : address,
@@ -70,24 +71,18 @@ export const tableViews: Views = {
     drawTable(["Hash", "Hash Revision", "Compact Revision"], [[hash, revision, compactRevision].map(String)]),
 };
 
-export function drawTable(headings: readonly string[], texts: readonly (readonly string[])[]): string {
+function drawTable(headings: readonly string[], texts: readonly (readonly string[])[]): string {
   const rows = texts.map((cells) => cells.map(escapeControls));
-  const widths = headings.map((heading, column) =>
-    Math.max(...[heading, ...rows.map((row) => row[column]!)].map((cell) => stringWidth(cell))),
+  const titles = headings.map((heading) => heading.toUpperCase());
+  const widths = naturalWidths([titles, ...rows]);
+  const line = (cells: readonly string[], align: Alignment): readonly string[] =>
+    cells.map((cell, column) => align(cell, widths[column]!));
+  return frame(
+    widths,
+    [line(titles, alignCenter)],
+    rows.map((cells) => line(cells, alignRight)),
   );
-  const rule = (left: string, middle: string, right: string): string =>
-    `${left}${widths.map((width) => "─".repeat(width + 2)).join(middle)}${right}\n`;
-  const row = (cells: readonly string[], place: (cell: string, width: number) => string): string =>
-    `│${cells.map((cell, column) => ` ${place(cell, widths[column]!)} `).join("│")}│\n`;
-  const body = rows.map((cells) => row(cells, alignRight)).join("");
-  const head = row(
-    headings.map((heading) => heading.toUpperCase()),
-    alignCenter,
-  );
-  return `${rule("┌", "┬", "┐")}${head}${rows.length === 0 ? "" : rule("├", "┼", "┤")}${body}${rule("└", "┴", "┘")}`;
 }
-
-const alignRight = (text: string, width: number): string => " ".repeat(width - stringWidth(text)) + text;
 
 function alignCenter(text: string, width: number): string {
   const padding = width - stringWidth(text);

@@ -280,7 +280,7 @@ test("no command has subcommands, which its arguments could hide", () => {
 test("each command of a group has its own flags, and the help names it", async () => {
   assert.deepEqual(await completions(["registry", "serve", "--xds"], commandTable), ["--xds-addr"]);
   assert.deepEqual(await completions(["registry", "xds-bootstrap", "--fo"], commandTable), ["--for"]);
-  assert.match(await helpText([]), /registry \.\.\. +serve, xds-bootstrap/);
+  assert.match(await helpText(["all"]), /registry \.\.\. +serve, xds-bootstrap/);
 });
 
 test("each --registry-NAME and --console-NAME flag of a member is the flag --NAME of the command", () => {
@@ -294,8 +294,15 @@ test("each --registry-NAME and --console-NAME flag of a member is the flag --NAM
   }
 });
 
-test("the overview lists every command on two screens", async () => {
+test("the overview names every command on one screen, and starts with the jobs of an application team", async () => {
   const help = await helpText([]);
+  for (const word of ["serve", ...commandTable.keys()]) assert.match(help, new RegExp(`[ ,] ?${word}\\b`));
+  assert(help.split("\n").length <= 25, help);
+  assert.match(help, /^.*\n\n {2}service .*\n {2}config .*\n {2}job .*\n {2}queue /);
+});
+
+test("help all describes every command on two screens", async () => {
+  const help = await helpText(["all"]);
   for (const word of ["serve", ...commandTable.keys()]) assert(help.includes(`\n  ${word} `), word);
   assert(help.split("\n").length <= 80, help);
 });
