@@ -199,7 +199,9 @@ eachTarget((world) => {
     const client = await world.connect();
     const queue = new Queue(client, `${world.prefix()}mails`, { retry: { maxAttempts: 1 } });
     const [first, second, third] = (await queue.addAll(["a", "b", "c"])).map(({ id }) => id);
-    for (let count = 0; count < 2; count++) await (await queue.take()).fail("no");
+    await queue.add("d", { priority: 1 });
+    for (let count = 0; count < 3; count++) await (await queue.take()).fail("no");
+    await queue.pause();
     // Without the marker, the next write would have to create it.
     await client.kv.delete(`${queue.name}//queue`);
     const alarm = { memberId: (await client.cluster.list()).members[0]!.id, alarm: "NOSPACE" } as const;
@@ -210,6 +212,8 @@ eachTarget((world) => {
       await assert.rejects(operator.deadLetters.retry(first!), { code: "NO_SPACE" });
       assert.equal(await operator.deadLetters.discard(first!), true);
       assert.equal(await queue.deadLetters.discard(second!), true);
+      await assert.rejects(operator.deadLetters.retryAll(), { code: "NO_SPACE" });
+      assert.deepEqual([await operator.deadLetters.discardAll(), await operator.resume()], [1, true]);
       assert.deepEqual([await operator.cancel(third!), await operator.cancel(third!)], ["canceled", "notFound"]);
       assert.deepEqual(await operator.inspect(), emptyCounts);
     } finally {

@@ -66,10 +66,10 @@ eachServer((world) => {
       "failing queue.deadLetters",
       "hung queue.slow",
       "overrun queue.slow",
-      "paused queue.paused",
       "ready queue.idle",
       "retried queue.idle",
       "stranded queue.idle",
+      "paused queue.paused",
     ]);
   });
 });

@@ -119,7 +119,7 @@ export function ItemList({ queue, onOpen }: ItemListProps): JSX.Element {
           <p class="quiet">{error === undefined && t.loading}</p>
         ) : (
           <DataTable
-            caption={t.items}
+            caption={labels.states[state]}
             rows={page.items}
             keyOf={({ id }) => id}
             columns={columnsOf(state, onOpen)}
