@@ -148,7 +148,7 @@ test("a cluster with auth attributes revisions", async (t) => {
     const expiry = { term: replica.roleState.term };
     await replica.proposeInternal({ kind: "lease-revoke", id: expired.id, expiry }, systemUser);
     const table = await cli(urls[0], "alice/revoked", "--user=alice:pw", "-w", "table");
-    assert.match(table, /root │ 127\.0\.0\.1:\d+ │ delete \(lease revoked\).*\n.*alice │.*create │ +v /);
+    assert.match(table, /root +│ 127\.0\.0\.1:\d+ │ delete \(lease revoked\).*\n.*alice │.*create +│ v /);
     const textOf = async (name: string, language: "en" | "zh" = "en") =>
       (await explain(alice, "lock", name)).findings.map((finding) => translate(finding, language)).join("\n");
     assert.match(await textOf("alice/lock"), /The lease was revoked by root \(127/);

@@ -57,7 +57,7 @@ test("set, use, list, show and delete manage private files and print no secret",
   await fails("context use c", /does not exist/);
   await fails("context delete ../a", /invalid context name/);
   assert.match((await must("context use b", { ETCDCTL_ENDPOINTS: "c:1" })).stderr, /ETCDCTL_ENDPOINTS is set/);
-  assert.match((await must("context list -w table")).stdout, /\* │ +b /);
+  assert.match((await must("context list -w table")).stdout, /\* +│ b /);
   assert.match((await must("context show -w simple")).stdout, /^name: b\n.*token: \(hidden\)\n$/s);
   await must("context delete b");
   await fails("context show", /no context is in use/);

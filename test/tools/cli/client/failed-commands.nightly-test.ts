@@ -30,6 +30,7 @@ interface Sample {
 const published = ["config publish c$N value.json --create"];
 const instance = ["service add-persistent s$N --address=10.0.0.1:80 --id=i"];
 const job = ['put j$N//job/history {"kind":"schedule","results":[]}'];
+const queue = ["queue pause q$N --create"];
 const learner = ["member add m$N --learner --peer-urls=https://127.0.0.1:$N"];
 const role = ["role add r$N"];
 const user = [...role, "user add u$N:secret"];
@@ -52,6 +53,9 @@ const samples: { readonly [command: string]: Sample | readonly Sample[] } = {
   "job resume": { args: "j$N", prepare: [...job, "job pause j$N"] },
   "job delete": { args: "j$N", prepare: job },
   "queue retry": { args: "q", mayNotChange: true },
+  "queue discard": { args: "q$N --all --yes", prepare: [...queue, "put q$N//poison/00100-5-8.0a1b2c3d v"] },
+  "queue pause": { args: "q$N --create" },
+  "queue resume": { args: "q$N", prepare: queue },
   "topic skip": {
     args: "t$N r",
     prepare: ["put t$N/readers/r 1", "put t$N/published/count x"],
@@ -135,7 +139,7 @@ const samples: { readonly [command: string]: Sample | readonly Sample[] } = {
 };
 
 const readOnly =
-  /^(get|watch|export|doctor|endpoint|top|history|explain|hashkv|completion|options|version)\b| (list|get|show|status|diff|history|export|timetolive|validate|keygen|generate|xds-bootstrap)$/;
+  /^(get|watch|export|doctor|endpoint|top|history|explain|hashkv|completion|options|version)\b| (list|items|get|show|status|diff|history|export|timetolive|validate|keygen|generate|xds-bootstrap)$/;
 /** Servers and services, which have tests of their own. */
 const longRunning = /^(init|install|uninstall|make-mirror|console|registry serve|gateway start|grpc-proxy start)$/;
 
