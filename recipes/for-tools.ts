@@ -49,6 +49,7 @@ export {
 export { findLocks, findLocksBelow, type NameRead, readLock } from "./inspect/lock-scan.ts";
 export { maxScannedNames, NameScan } from "./inspect/name-scan.ts";
 export { type QueueClaim, type QueueState, readQueueState } from "./inspect/queue-state.ts";
+export { readQueueInfo, readQueues } from "./inspect/queues.ts";
 export { describeRecipe, matchRecord, type RecipeRef, type RecordMatch } from "./inspect/record-match.ts";
 export { type RecipeKind, recipes as recipeTable, type Tie } from "./inspect/record-table.ts";
 export { isOwnerFailing, shardStatusOf } from "./inspect/shard-status.ts";
@@ -65,7 +66,7 @@ export type { Ownership } from "./ownership/ownership.ts";
 export { runOwning } from "./ownership/run-owning.ts";
 export type { KeyWithLease } from "./ownership/waiter-spec.ts";
 export { longWaitMs } from "./queue/backlog-monitor.ts";
-export { StoredLayout } from "./queue/stored-layout.ts";
+export { entryStates } from "./queue/listing.ts";
 export { formatDestination } from "./registry/calls/destination.ts";
 export { ServiceForwarder } from "./registry/calls/service-forwarder.ts";
 export { inspectLeasedInstances, type LeasedInstance } from "./registry/catalog/inspection.ts";

@@ -36,7 +36,8 @@ type Forms = readonly (readonly [RecipeKey["kind"], RegExp])[];
 
 /** Must precede the other forms, because the ID of a shard can be any text. */
 const shards = /^(?<name>.+?)\/\/shards\//s;
-const queueState = /^(?:__)?(?<name>.+?)\/\/(?:queue$|(?:delayed|claimed|claims|poison|reasons|ids|tail)\/)/s;
+const queueState =
+  /^(?:__)?(?<name>.+?)\/\/(?:queue$|claiming\/pause$|(?:delayed|claimed|claims|poison|reasons|ids|tail)\/)/s;
 /** The locks of Python clients. Those of Node.js clients have arbitrary keys, like application data. */
 const flatLock = /^(?<name>(?:\/locks\/|\/tooz\/locks).+)$/s;
 

@@ -191,6 +191,12 @@ export const recordForms: readonly RecordForm[] = [
   { recipe: "queue", part: "tail", layout: /^(?<name>.+)\/\/tail\/\d{5}$/s, hasContent: matches(/^\d+$/) },
   {
     recipe: "queue",
+    part: "pause",
+    layout: /^(?<name>.+)\/\/claiming\/pause$/s,
+    hasContent: (value) => typeof parseFields(text(value))["by"] === "string",
+  },
+  {
+    recipe: "queue",
     part: "goTail",
     layout: /^(?=(?:.*\/)?__)(?<name>.+)\/\d{5}$/s,
     hasContent: matches(/^\d*$/),
@@ -209,7 +215,7 @@ export const recordForms: readonly RecordForm[] = [
     recipe: "queue",
     part: "item",
     layout:
-      /^(?<name>.+)\/(?:\d{5}\/\d{16}(?:[-=][^/]+)?|\/(?:delayed\/\d{15}(?:\/\w+)?|claimed|poison|reasons)\/[^/]+)$/s,
+      /^(?<name>.+)\/(?:\d{5}\/\d{16}(?:[-=][^/]+)?|\/(?:delayed\/\d{15}(?:\/\w+)?|claimed|poison(?:\/\d{15})?|reasons)\/[^/]+)$/s,
     hasContent: anything,
     needsProof: true,
   },

@@ -8,7 +8,7 @@
   SessionLostError, ShardStopError, SharedValue, StoreMismatchError, TimeoutError, Topic, acquireLocks,
   bytesCodec, clientOptionsFromEnv, clusterSource, collectMetrics, compare, connect, connectService,
   defaultSession, defaultsSource, envSource, fileSource, generateEncryptionKey, jsonCodec, listConfigs, listJobs,
-  loadConfig, op, openSession, registerGrpcResolver, releaseSource, releaseVersions, runOnce, runWithLocks,
+  listQueues, loadConfig, op, openSession, registerGrpcResolver, releaseSource, releaseVersions, runOnce, runWithLocks,
   startSchedule, startShards, startSingleton, stringCodec, traceSpans, watchShards,
 });
 try {

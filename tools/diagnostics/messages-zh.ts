@@ -44,7 +44,9 @@ export const messagesZh = {
   "queue.items": "队列 {name}：就绪 {ready}，处理中 {claimed}，延迟 {delayed}，死信 {deadLetters}。",
   "queue.worker": "{who} 正在处理一个任务，已用时 {workedSeconds}。",
   "queue.anonymousWorker": "{who} 正在处理一个任务。",
-  "queue.idle": "队列 {name} 有任务待处理，却没有任何消费者在处理。消费者是否在运行？",
+  "queue.idle": "队列 {name} 有任务待处理，却没有消费者在运行或领取任务。请启动消费者。",
+  "queue.paused": "队列 {name} 已被 {by} 暂停。",
+  "queue.pauseIgnored": "{who} 仍在领取已暂停队列 {name} 的任务。请升级其 quorate-client。",
   "queue.unusable": "队列 {name} 无法使用：{reason}。",
   "queue.slow":
     "{who} 处理队列 {name} 的一个任务已用时 {workedSeconds}。如果处理函数已挂起，请重启该进程并设置 runTimeout。",
@@ -53,7 +55,7 @@ export const messagesZh = {
   "workloads.truncated": "存储中的键太多，无法全部搜索，部分队列、定时任务和分片可能未被检查。",
   "workloads.unread": "未能检查所有队列、定时任务、分片和服务：{reason}。",
   "queue.due": "下一个未到期的任务将在 {dueSeconds}后到期。",
-  "queue.deadLetter": "一个任务失败 {failures} 次后进入死信队列：{reason}",
+  "queue.deadLetter": "任务 {id} 失败 {failures} 次后进入死信队列：{reason}",
   "queue.moreDeadLetters": "另有 {count} 个死信未列出。",
 
   "shards.none": "不存在名为 {name} 的分片集。",

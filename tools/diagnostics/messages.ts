@@ -46,7 +46,9 @@ export const texts = {
     "Queue {name}: {ready} ready, {claimed} in flight, {delayed} delayed, {deadLetters} in the dead letter queue.",
   "queue.worker": "{who} has been processing an item for {workedSeconds}.",
   "queue.anonymousWorker": "{who} is processing an item.",
-  "queue.idle": "Queue {name} has ready items, but none is being processed. Check that a consumer is running.",
+  "queue.idle": "Queue {name} has ready items, but no consumer is running or taking them. Start one.",
+  "queue.paused": "Queue {name} was paused by {by}.",
+  "queue.pauseIgnored": "{who} takes items of the paused queue {name}. Upgrade its quorate-client.",
   "queue.unusable": "Queue {name} cannot be used: {reason}.",
   "queue.slow":
     "{who} has been processing an item of queue {name} for {workedSeconds}. If the handler hangs, restart that process and set runTimeout.",
@@ -58,7 +60,7 @@ export const texts = {
     "The store has too many keys or leases to search all of them, so some queues, schedules or shards may not have been checked.",
   "workloads.unread": "Not all queues, schedules, shards and services were checked: {reason}.",
   "queue.due": "The next delayed item is due in {dueSeconds}.",
-  "queue.deadLetter": "An item was moved to the dead letter queue after {failures} failures: {reason}",
+  "queue.deadLetter": "Item {id} became a dead letter after {failures} failures: {reason}",
   "queue.moreDeadLetters": "Dead letters that are not listed: {count}.",
 
   // --- shards ---

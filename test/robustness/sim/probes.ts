@@ -120,6 +120,7 @@ export const recipeProbes = [
   ...["succeeded", "expired", "canceled", "failed", "outlasted a term"].map((outcome) => `waiting read ${outcome}`),
   ...["canary rejected", "canary widened", "canary joined"],
   ...["item redelivered", "item canceled", "duplicate ID skipped", "addition unconfirmed"],
+  "item settled during a pause",
   ...["message redelivered", "once completed", "barrier passed"],
   ...["singleton moved", "slot run", "request run", "job paused"],
   ...["shard moved", "last checkpoint of a shard", "request waited for its task", "member stood aside"],

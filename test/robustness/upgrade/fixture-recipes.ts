@@ -113,7 +113,8 @@ async function checkRelease(client: Client, encryptionKey: string, hasBoundSecre
 
 async function checkQueue(client: Client, keyLayout: KeyLayout, hasItemIds: boolean): Promise<void> {
   const queue = new Queue(client, `app/${keyLayout}`, { keyLayout });
-  assert.deepEqual(await queue.inspect(), { ready: 2, delayed: hasItemIds ? 1 : 0, claimed: 0, deadLetters: 1 });
+  const { ready, delayed, ...others } = await queue.inspect();
+  assert.deepEqual([ready + delayed, others], [hasItemIds ? 3 : 2, { claimed: 0, deadLetters: 1 }]);
   const [letter] = await queue.deadLetters.list();
   assert.deepEqual([letter?.value, letter?.reason], ["dead", "no such user"]);
   if (hasItemIds) {
@@ -121,6 +122,7 @@ async function checkQueue(client: Client, keyLayout: KeyLayout, hasItemIds: bool
     // Whether this item is due depends on the date, so it goes before any is taken.
     assert.equal(await queue.cancel("delayed"), "canceled");
   }
+  assert.deepEqual(await queue.inspect(), { ready: 2, delayed: 0, claimed: 0, deadLetters: 1 });
   assert.equal(await queue.deadLetters.retry(letter!.id), true);
   for (const expected of ["dead", "first", "second"]) {
     const item = await queue.take({ timeout: "60s" });

@@ -322,7 +322,7 @@ test("a renewal that cannot be stored is used, and doctor names the client", asy
   await (await connect({ ...optionsOf(second), ...controlled(cluster).options })).close({ timeout: "1m" });
   assert(storedExpiryMs(second) > storedExpiryMs(path) + 69 * dayMs);
   assert.equal(await metricOf(founder.metricsUrl, inUse("shop")), storedExpiryMs(path) / 1000);
-  const { stdout } = await runInProcess([`--pki-dir=${founder.pki.path}`, "doctor", "-w", "simple"]);
+  const { stdout } = await runInProcess([`--pki-dir=${founder.pki.path}`, "doctor", "-w", "simple", "--all"]);
   assert.match(stdout.toString(), /The client "shop" at 127\.0\.0\.1 has a certificate/);
   assert.doesNotMatch(stdout.toString(), /All certificates are valid|client "root"/);
 });

@@ -43,9 +43,11 @@ for (const target of targets()) {
     const { jobs, isHidden } = (await asViewer<JobList>("/jobs")).body;
     assert.deepEqual([jobs.map((job) => job.name), isHidden], [[name], true]);
 
+    const mails = (await asViewer<object>("/queues/status?name=shop/mails")).body;
     for (const call of [asViewer, asReader]) {
       for (const action of ["run", "pause"]) assert.equal((await call("/jobs/order", { name, action })).status, 403);
-      assert.equal((await call("/coordination/retry", { name: "shop/mails" })).status, 403);
+      for (const action of ["retry", "discard", "pause"])
+        assert.equal((await call(`/queues/${action}`, mails)).status, 403);
     }
     const order = async (action: string) => (await asAnn("/jobs/order", { name, action })).body;
     assert.deepEqual([await order("pause"), await order("pause")], [{ isChanged: true }, { isChanged: false }]);
@@ -54,6 +56,6 @@ for (const target of targets()) {
     await waitFor("the requested run has ended", async () => (await detail())?.results[0]?.requestedBy === "ann");
     assert.deepEqual(await order("resume"), { isChanged: true });
     assert.equal((await detail())?.pause, undefined);
-    assert.deepEqual((await asAnn("/coordination/retry", { name: "shop/mails" })).body, { retried: 1 });
+    assert.deepEqual((await asAnn("/queues/retry", mails)).body, { changed: 1 });
   });
 }

@@ -5,6 +5,7 @@ import type { Command } from "../client/command.ts";
 import { badArguments, CommandError, exitStatus, SilentExit } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";
 import { adviceWithFlags, printFindings, withFlags } from "../client/diagnosis-output.ts";
+import { permissionAdvice } from "../client/permission-advice.ts";
 import { flag } from "../flag.ts";
 
 /** Rethrows `error`, suggesting `quorate doctor` if the cluster is unreachable. */
@@ -35,6 +36,9 @@ const explainCommand = (kind: Kind, summary: string): Command => ({
       .catch((error: unknown) => suggestDoctor(context, error));
     const findings = withFlags(context, found.findings);
     await printFindings(context, findings, { kind: "explanation", explanation: { ...found, findings } });
+    const declaration =
+      findings.some(({ code }) => code === "name.denied") && permissionAdvice(`explain ${kind}`, [name]);
+    if (declaration) context.warn(declaration);
     if (!found.isThere) throw new SilentExit(1);
   },
 });

@@ -73,8 +73,6 @@ export const configCommand = ({ maxArguments = 1, run, ...description }: ConfigC
 /** Maps an error of the recipes to an exit status. */
 export function toCommandError(error: unknown): unknown {
   if (error instanceof InvalidArgumentError) return badArguments(error.message);
-  // Unlike the server's message, which other commands print, the SDK's names the key ranges.
-  if (error instanceof QuorateError && error.code === "PERMISSION_DENIED") return new CommandError(error.message);
   // Connection and authentication failures have the same message and status in every command.
   if (!(error instanceof QuorateError) || error instanceof AuthError || error.code === "UNAVAILABLE") return error;
   return new CommandError(escapeControls(error.message), statusOf(error), { cause: error });

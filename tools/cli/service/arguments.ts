@@ -90,5 +90,6 @@ export const advise =
     const keys = namespace + parseServicePrefix(flags.string("service-prefix")) + prefix;
     const grant = `quorate role grant-permission ROLE ${permission} ${shellQuote(keys)} --prefix`;
     const other = prefix === "" ? ", or specify a prefix that the user can read" : "";
-    throw new CommandError(`${error.message}: to grant access to one of the user's roles, run ${grant}${other}`);
+    const remedy = `to grant access to one of the user's roles, run ${grant}${other}`;
+    throw new CommandError(`etcdserver: permission denied: ${remedy}`, undefined, { cause: error });
   };

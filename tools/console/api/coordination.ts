@@ -1,8 +1,7 @@
-// API routes for locks, elections, semaphores, queues and shards: listing holders and waiters, forced release, and
-// retrying dead letters.
+// API routes for locks, elections, semaphores, queues and shards: listing holders and waiters, and forced release.
 import { z } from "zod";
 import type { Clock } from "../../../lib/time/clock.ts";
-import { checkLeaseNamespace, Queue } from "../../../recipes/for-tools.ts";
+import { checkLeaseNamespace } from "../../../recipes/for-tools.ts";
 import { formatLeaseId } from "../../../sdk/for-recipes.ts";
 import { type Client, compare, op } from "../../../sdk/index.ts";
 import { ApiError } from "../http/api-error.ts";
@@ -10,14 +9,7 @@ import type { Route } from "../http/routes.ts";
 import { leaseIdSchema, nonEmptyString, validate } from "../http/validate.ts";
 import type { Contender, LockState } from "../live/lock-scan.ts";
 import { acquireLockView, type LockView } from "../live/lock-view.ts";
-import type {
-  ContenderInfo,
-  Coordination,
-  LockDetail,
-  LockRow,
-  QueueRow,
-  RetryResponse,
-} from "../shared/coordination.ts";
+import type { ContenderInfo, Coordination, LockDetail, LockRow } from "../shared/coordination.ts";
 
 const maxRows = 2_000;
 /** Maximum number of holders included in a list row. */
@@ -26,7 +18,6 @@ const longWaitMs = 60_000;
 const maxContenders = 300;
 const maxValueLength = 1_000;
 
-const queueSchema = z.object({ name: nonEmptyString });
 const releaseSchema = z.object({
   key: nonEmptyString,
   token: z.string().regex(/^\d{1,19}$/, "expected a create revision"),
@@ -77,22 +68,6 @@ export const coordinationRoutes: readonly Route[] = [
         omittedEarlier: omitted,
         watchedMs: clock.nowMs() - view.sinceMs,
       };
-    },
-  },
-  {
-    method: "GET",
-    path: "/coordination/queue",
-    async read({ client, query, signal }): Promise<QueueRow> {
-      const { name } = validate(queueSchema, Object.fromEntries(query));
-      return { name, ...(await new Queue(client, name).inspect({ signal, timeout: "10s" })) };
-    },
-  },
-  {
-    method: "POST",
-    path: "/coordination/retry",
-    async write({ client, body, signal }): Promise<RetryResponse> {
-      const { name } = validate(queueSchema, body);
-      return { retried: await new Queue(client, name).deadLetters.retryAll({ signal }) };
     },
   },
   {

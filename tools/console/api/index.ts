@@ -7,6 +7,7 @@ import { jobRoutes } from "./jobs.ts";
 import { keyRoutes } from "./keys.ts";
 import { leaseRoutes } from "./leases.ts";
 import { overviewRoutes } from "./overview.ts";
+import { queueRoutes } from "./queues.ts";
 import { rbacRoutes } from "./rbac.ts";
 import { securityRoutes } from "./security.ts";
 import { serviceRoutes } from "./services.ts";
@@ -18,6 +19,7 @@ export const routes: readonly Route[] = [
   serviceRoutes,
   configRoutes,
   coordinationRoutes,
+  queueRoutes,
   shardRoutes,
   jobRoutes,
   explanationRoutes,

@@ -1,4 +1,5 @@
 // Request and response types of the API for locks, elections, semaphores, queues and shards.
+import type { QueueRow } from "./queues.ts";
 
 /**
  * - `lock`: a mutex, created by any client library.
@@ -48,22 +49,6 @@ export interface LockRow {
   readonly permits?: number;
   readonly waiting: number;
   readonly longestWaitMs?: number;
-}
-
-export interface QueueRow {
-  readonly name: string;
-  readonly ready: number;
-  readonly delayed: number;
-  /** Items that consumers are currently processing. */
-  readonly claimed: number;
-  /** Items that exceeded their maximum number of attempts. */
-  readonly deadLetters: number;
-}
-
-/** Response of `POST /coordination/retry`. */
-export interface RetryResponse {
-  /** The number of dead letters that were requeued. */
-  readonly retried: number;
 }
 
 export interface ShardsRow {

@@ -43,14 +43,18 @@ const configuration = (secrets: readonly string[]): RecipeCase => ({
 const queue = (keyLayout: "prefix" | "go", hasIds: boolean): RecipeCase => ({
   async advance(client, name, mark, step) {
     const queue = new Queue(client, name, { keyLayout, retry: { maxAttempts: 1 } });
+    await queue.resume();
     await queue.add("dead", { priority: 1 });
     await (await queue.take()).fail("no such user");
     await queue.add("delayed", { delay: "24h" });
     await queue.add(`${mark}${step}`, hasIds ? { id: `${mark}${step}` } : {});
+    await queue.pause({ by: mark });
   },
   async verify(client, name, mark, step) {
     const queue = new Queue(client, name, { keyLayout });
     assert.deepEqual(await queue.inspect(), { ready: step, delayed: step, claimed: 0, deadLetters: step });
+    assert.equal((await queue.getPause())?.by, mark);
+    await queue.resume();
     if (hasIds) assert.equal(await queue.cancel(`${mark}${step}`), "canceled");
     for (const each of stepsTo(hasIds ? step - 1 : step)) {
       const item = await queue.take({ timeout: 0 });

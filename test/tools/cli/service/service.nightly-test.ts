@@ -97,7 +97,7 @@ function defineTests(target: Target): void {
     assert.equal((await run("list", "shop/", "-w", "simple")).stdout.toString(), "shop/a\nshop/b\n");
     assert.match(
       (await run("list", "-w", "table")).stdout.toString(),
-      /│ SERVICE │ INSTANCES │.*\n.*\n│ +shop\/a │ +1 │/,
+      /│ SERVICE │ INSTANCES │.*\n.*\n│ shop\/a +│ +1 │/,
     );
     const show = JSON.parse((await run("show", "shop/a")).stdout.toString()) as {
       instances: { [name: string]: unknown }[];
@@ -173,7 +173,7 @@ function defineTests(target: Target): void {
     assert.equal(await output("set-weight", "ops", "a:1", "2.5"), "ops at a:1 has weight 2.5\n");
     assert.equal(await output("drain", "ops", "a:1"), "ops at a:1 is drained\n");
     assert.deepEqual([registration.state, registration.weight], ["drained", 2.5]);
-    assert.match(await output("list", "ops", "-w=table"), /│ +ops │ +0 │ +0 │ +1 │/);
+    assert.match(await output("list", "ops", "-w=table"), /│ ops +│ +0 │ +0 │ +1 │/);
     assert.equal(await output("resume", "ops", "a:1"), "ops at a:1 is resumed\n");
     failure = "disk\n\u001b[2Jfull";
     await waitFor("it is shown", async () =>
@@ -300,7 +300,7 @@ function defineTests(target: Target): void {
     ] as const) {
       const { status, stderr } = await asGuest(...args);
       assert.equal(status, 1);
-      assert(stderr.endsWith(`run quorate role grant-permission ROLE ${permission}\n`), stderr);
+      assert(stderr.includes(`run quorate role grant-permission ROLE ${permission}\nAdd this line`), stderr);
     }
   });
 

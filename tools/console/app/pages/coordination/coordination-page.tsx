@@ -1,6 +1,7 @@
 // Lists locks, elections, semaphores, queues and shards, or shows the one that the URL names.
 import type { JSX } from "preact";
-import type { ContenderInfo, Coordination, LockRow, QueueRow, ShardsRow } from "../../../shared/coordination.ts";
+import type { ContenderInfo, Coordination, LockRow, ShardsRow } from "../../../shared/coordination.ts";
+import type { QueueRow } from "../../../shared/queues.ts";
 import { texts } from "../../lib/language.ts";
 import { useLoaded } from "../../lib/load.ts";
 import { count } from "../../lib/number.ts";
@@ -12,9 +13,9 @@ import { PartialNotice, Progress } from "../../ui/notice.tsx";
 import { Badge, Page, Section } from "../../ui/page.tsx";
 import { matcherOf, SearchField } from "../../ui/search-field.tsx";
 import { NameLink } from "../../ui/truncated-text.tsx";
+import { QueuePage } from "../queues/queue-page.tsx";
 import { ContenderName, HeldFor, kindName } from "./contender.tsx";
 import { LockPage } from "./lock-page.tsx";
-import { QueuePage } from "./queue-page.tsx";
 import { ShardsPage } from "./shards-page.tsx";
 
 const text = texts({
@@ -24,6 +25,7 @@ const text = texts({
     locks: "Locks, elections and jobs",
     locksCaption: "Holders and waiters",
     queues: "Queues",
+    paused: "Paused",
     queuesCaption: "Item counts by queue",
     shards: "Shards",
     shardsCaption: "Members and owned shards by name",
@@ -56,6 +58,7 @@ const text = texts({
     locks: "锁、选举和任务",
     locksCaption: "持有者和等待者",
     queues: "队列",
+    paused: "已暂停",
     queuesCaption: "各队列的任务数",
     shards: "分片",
     shardsCaption: "各分片集的成员数和已持有的分片数",
@@ -217,7 +220,12 @@ function QueueTable({ rows }: { readonly rows: readonly QueueRow[] }): JSX.Eleme
         columns={[
           {
             title: t.name,
-            cell: ({ name }) => <NameLink to={`/coordination?queue=${encodeURIComponent(name)}`} name={name} />,
+            cell: ({ name, pause }) => (
+              <>
+                <NameLink to={`/coordination?queue=${encodeURIComponent(name)}`} name={name} />{" "}
+                {pause !== undefined && <Badge level="warning">{t.paused}</Badge>}
+              </>
+            ),
           },
           { title: t.ready, isNumber: true, cell: ({ ready }) => count(ready) },
           { title: t.delayed, isNumber: true, isMinor: true, cell: ({ delayed }) => count(delayed) },
