@@ -58,7 +58,8 @@ async function readJobs(client: Client, found: readonly string[], signal: AbortS
 
 /**
  * Lists the schedules and singletons whose names start with `startsWith`, sorted by name. Requires read permission on that
- * prefix. A schedule stays listed without an instance until {@link JobHandle.delete}.
+ * prefix. A schedule stays listed without an instance until {@link JobHandle.delete}. A singleton that has never failed or
+ * returned is listed only while it has an instance or a pause.
  *
  * @returns `isTruncated` is `true` if the search skipped keys, so that jobs may be missing. Pass a longer `startsWith` then.
  * @throws {TimeoutError} `timeout` (default: `"30s"`) elapsed.

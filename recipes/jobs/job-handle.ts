@@ -14,6 +14,7 @@ import {
 import { checkCallOptions, checkType } from "../../sdk/internal/options.ts";
 import { isUnconfirmed } from "../errors.ts";
 import { checkClient } from "../internal/check-client.ts";
+import { toOrder } from "../internal/order.ts";
 import {
   readFromCluster,
   retry,
@@ -32,7 +33,6 @@ import {
   type JobResult,
   jobKeys,
   pauseKey,
-  processName,
   resumedKey,
 } from "./job-records.ts";
 import { encodeSlots, keyOfRequest, maxRequests } from "./job-requests.ts";
@@ -54,7 +54,6 @@ export interface JobOrderOptions extends CallOptions {
   readonly reason?: string | undefined;
 }
 
-const maxTextLength = 200;
 const selectionOptions = ["at", "from", "to"];
 const requestOptions = ["by", "reason", ...selectionOptions];
 
@@ -309,19 +308,6 @@ function commitOnce(write: Write, deadline: WaitDeadline): ReturnType<Write["com
 
 const putOnce = (client: Client, key: string, value: string): Write =>
   client.txn().if(compare(key).missing()).then(op.put(key, value));
-
-async function toOrder(client: Client, { by, reason }: JobOrderOptions): Promise<JobOrder> {
-  for (const [option, text] of Object.entries({ by, reason })) {
-    if (text === undefined) continue;
-    checkType(text, "string", option);
-    if (text.length > maxTextLength)
-      throw new InvalidArgumentError(
-        `invalid ${option}: expected at most ${maxTextLength} characters, got ${text.length}`,
-      );
-  }
-  const user = await client.readStatedUser();
-  return { by: by ?? user ?? processName(), user, at: new Date(client.clock.wallMs()), reason };
-}
 
 function checkSupport(verb: string, { name, instances }: JobInfo, support: Support): void {
   const older = instances.find((instance) => !instance[support]);

@@ -3,6 +3,7 @@
 import { parseFields } from "../../lib/text/json-fields.ts";
 import { type Client, type KeyValue, op } from "../../sdk/index.ts";
 import { readVerifiedUsers } from "../internal/authorship.ts";
+import { decodeOrder } from "../internal/order.ts";
 import { overdueAfterMs } from "../internal/run-monitor.ts";
 import {
   type Contender,
@@ -19,7 +20,6 @@ import {
   controlsVersions,
   decodeHistory,
   decodeKind,
-  decodeOrder,
   decodePeriod,
   historyKey,
   instancesPrefix,

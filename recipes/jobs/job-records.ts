@@ -7,7 +7,6 @@
 //   <name>//job/control/slots/   requests for past slots; see job-requests.ts
 //   <name>//job/instances/       leased keys of the instances that have had to restart; see restart-marker.ts
 
-import { hostname } from "node:os";
 import { fieldsOf, parseFields } from "../../lib/text/json-fields.ts";
 import { jobFailingChannel, jobRunChannel } from "../diagnostics.ts";
 import { type Authorship, statedUser } from "../internal/authorship.ts";
@@ -31,9 +30,6 @@ export const jobKeys = (name: string): readonly string[] => [
   requestKey(name),
   resumedKey(name),
 ];
-
-/** This process, as in {@link JobResult.by}. */
-export const processName = (): string => `${hostname()} ${process.pid}`;
 
 /**
  * The field `controls` of a candidate says which control keys it obeys. With `slots`, it also runs past slots, and names the
@@ -204,10 +200,4 @@ export function decodePeriod(text: string): PausePeriod | undefined {
   const fields = parseFields(text);
   const resumedAt = toDate(fields["resumedAt"]);
   return resumedAt && { pausedAt: toDate(fields["pausedAt"]), resumedAt };
-}
-
-/** Any value counts, so that `quorate put` can pause a job too. */
-export function decodeOrder(text: string): JobOrder {
-  const { by, at, reason, user } = parseFields(text);
-  return { by: textOf(by) ?? "unknown", at: toDate(at), reason: textOf(reason), ...statedUser(user) };
 }

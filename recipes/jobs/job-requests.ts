@@ -4,7 +4,8 @@
 
 import { parseFields } from "../../lib/text/json-fields.ts";
 import { type KeyValue, type Op, op } from "../../sdk/index.ts";
-import { decodeOrder, type JobOrder, type JobRequestRef, requestKey, slotsPrefix } from "./job-records.ts";
+import { decodeOrder } from "../internal/order.ts";
+import { type JobOrder, type JobRequestRef, requestKey, slotsPrefix } from "./job-records.ts";
 import { slotsAfter, toCount, toDate } from "./schedule-record.ts";
 
 /** A request for a run, or for past slots, that has a run left to start. */

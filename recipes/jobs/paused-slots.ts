@@ -3,10 +3,11 @@
 
 import { type Client, compare, op } from "../../sdk/index.ts";
 import type { Leadership } from "../election/election.ts";
+import { decodeOrder } from "../internal/order.ts";
 import { readTxn, WaitDeadline } from "../internal/waiting.ts";
 import { lenientText } from "../ownership/contenders.ts";
 import type { JobControls } from "./job-controls.ts";
-import { decodeOrder, decodePeriod, pauseKey, resumedKey } from "./job-records.ts";
+import { decodePeriod, pauseKey, resumedKey } from "./job-records.ts";
 import { positionOf } from "./schedule-record.ts";
 import type { ScheduleStore } from "./schedule-store.ts";
 import type { SlotCursor } from "./slot-cursor.ts";

@@ -6,18 +6,11 @@ import { createDeadlineSignal } from "../../sdk/for-recipes.ts";
 import { compare } from "../../sdk/index.ts";
 import type { Leadership } from "../election/election.ts";
 import { identifyError } from "../internal/describe-failure.ts";
+import { processName } from "../internal/order.ts";
 import { type RunResult, runCallback } from "../internal/run-callback.ts";
 import type { RunMonitor } from "../internal/run-monitor.ts";
 import { anySignal } from "../internal/waiting.ts";
-import {
-  type JobResult,
-  pauseKey,
-  processName,
-  publishResult,
-  type RunStart,
-  resumedKey,
-  withResult,
-} from "./job-records.ts";
+import { type JobResult, pauseKey, publishResult, type RunStart, resumedKey, withResult } from "./job-records.ts";
 import { consume, type StoredRequest } from "./job-requests.ts";
 import type { ScheduleRecord, ScheduleRun } from "./schedule-record.ts";
 import { type ScheduledJob, sleepMs, type Term } from "./scheduled-job.ts";

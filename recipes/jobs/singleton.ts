@@ -17,6 +17,7 @@ import { Election, type Leadership } from "../election/election.ts";
 import { reasonOf } from "../errors.ts";
 import { emitFailure } from "../internal/callbacks.ts";
 import { identifyError } from "../internal/describe-failure.ts";
+import { processName } from "../internal/order.ts";
 import { runCallback, type Settled, settle } from "../internal/run-callback.ts";
 import { cleanupTimeoutMs, waitForCompletion } from "../internal/waiting.ts";
 import type { RecipeOptions } from "../options.ts";
@@ -30,7 +31,6 @@ import {
   emptyHistory,
   historyKey,
   type JobResult,
-  processName,
   publishFailing,
   publishResult,
   withResult,

@@ -1,11 +1,12 @@
 // Pauses and resumes a queue. A search finds nothing while the pause key exists. Pausing also rewrites the layout's marker,
 // which fails the claims of all earlier searches, even one that arrives after the queue is resumed.
 
-import { hostname } from "node:os";
 import { parseFields } from "../../lib/text/json-fields.ts";
-import { type CallOptions, compare, InvalidArgumentError, type KeyValue, op, QuorateError } from "../../sdk/index.ts";
-import { checkCallOptions, checkType } from "../../sdk/internal/options.ts";
-import { backoff, readTxn, type WaitDeadline, waitForCluster } from "../internal/waiting.ts";
+import { type CallOptions, compare, type KeyValue, op, QuorateError } from "../../sdk/index.ts";
+import { checkCallOptions } from "../../sdk/internal/options.ts";
+import { type Authorship, readVerifiedUsers } from "../internal/authorship.ts";
+import { decodeOrder, toOrder } from "../internal/order.ts";
+import { backoff, readTxn, retryRead, type WaitDeadline, waitForCluster } from "../internal/waiting.ts";
 import { lenientText, parseHolder } from "../ownership/contenders.ts";
 import { cleanUpSoon } from "./cleanup.ts";
 import { connectedWriter, type QueueContext } from "./context.ts";
@@ -13,8 +14,8 @@ import type { QueueLayout } from "./layout.ts";
 import { checkRevisionLimit, commitRemoval, type RevisionLimit } from "./lookup.ts";
 
 /** The pause of a {@link Queue}. */
-export interface QueuePause {
-  /** Who paused the queue, as stated by that caller. */
+export interface QueuePause extends Authorship {
+  /** The name of who paused the queue, in their own words. It is not authenticated. */
   readonly by: string;
   /** When, by that caller's clock; `undefined` if the record is malformed. */
   readonly at: Date | undefined;
@@ -26,21 +27,13 @@ export interface QueuePause {
 
 export type PauseOptions = CallOptions & { readonly by?: string | undefined; readonly reason?: string | undefined };
 
-const maxTextLength = 200;
-
 /** Returns whether the value of a claim shows that its consumer obeys a pause. */
 export const obeysPause = (claim: string): boolean => parseFields(claim)["obeysPause"] === true;
 
-/** Any value pauses the queue, so a malformed one is reported too. */
-export function toPause({ value, modRevision }: KeyValue<string>): QueuePause {
-  const { by, at, reason } = parseFields(value);
-  return {
-    by: typeof by === "string" ? by : "",
-    at: typeof at === "string" && !Number.isNaN(Date.parse(at)) ? new Date(at) : undefined,
-    reason: typeof reason === "string" ? reason : undefined,
-    revision: modRevision,
-  };
-}
+export const toPause = ({ value, modRevision }: KeyValue<string>): QueuePause => ({
+  ...decodeOrder(value),
+  revision: modRevision,
+});
 
 async function readPause({ client }: QueueContext, layout: QueueLayout, deadline: WaitDeadline) {
   const [stored] = (await readTxn(client, deadline, [op.get(layout.pause, { codec: lenientText })])).responses;
@@ -48,18 +41,20 @@ async function readPause({ client }: QueueContext, layout: QueueLayout, deadline
 }
 
 export function getPause(context: QueueContext, options: CallOptions): Promise<QueuePause | undefined> {
-  return waitForCluster(context.client, `queue ${context.name}`, options, async (deadline) =>
-    readPause(context, await context.layout.get("read", deadline), deadline),
-  );
+  return waitForCluster(context.client, `queue ${context.name}`, options, async (deadline) => {
+    const layout = await context.layout.get("read", deadline);
+    const pause = await readPause(context, layout, deadline);
+    if (pause === undefined) return undefined;
+    const writes = [{ key: layout.pause, revision: pause.revision }];
+    const userAt = await retryRead(deadline, (signal) => readVerifiedUsers(context.client, writes, signal));
+    return { ...pause, ...userAt(pause.revision) };
+  });
 }
 
 export async function pauseQueue(context: QueueContext, options: PauseOptions): Promise<boolean> {
   const { client, name } = context;
   const call = checkCallOptions(options, ["by", "reason"]);
-  const { by = `${hostname()} ${process.pid}`, reason } = options;
-  checkText(by, "by");
-  if (reason !== undefined) checkText(reason, "reason");
-  const record = JSON.stringify({ by, at: new Date(client.clock.wallMs()), reason });
+  const record = JSON.stringify(await toOrder(client, options));
   return waitForCluster(client, `queue ${name}`, call, async (deadline) => {
     for (let attempt = 1; ; attempt++) {
       const layout = await context.layout.get("write", deadline);
@@ -102,10 +97,4 @@ async function checkConsumers({ client, name }: QueueContext, layout: QueueLayou
     const cause = `the consumer on ${holder.host} (pid ${holder.pid}) would ignore it; upgrade its quorate-client`;
     throw new QuorateError("FAILED_PRECONDITION", `failed to pause queue ${name}: ${cause}`);
   }
-}
-
-function checkText(text: string, option: string): void {
-  checkType(text, "string", option);
-  if (text.length <= maxTextLength) return;
-  throw new InvalidArgumentError(`invalid ${option}: expected at most ${maxTextLength} characters, got ${text.length}`);
 }

@@ -314,7 +314,8 @@ export class Queue<T = string> {
    * Pauses the queue until {@link resume}, also across deploys. Once this resolves, no item is claimed. Claimed items are
    * still processed, and items can still be added. Consumers in Go or with an earlier SDK ignore the pause.
    *
-   * @param options.by Who pauses it, in at most 200 characters. Default: the host name and process ID.
+   * @param options.by A name to record beside the user of the client's credentials, in at most 200 characters. Default: that
+   *   user, or the host name and process ID if there is none.
    * @param options.reason Why, in at most 200 characters.
    * @returns `false` if the queue was paused already. That pause is kept.
    * @throws {QuorateError} `FAILED_PRECONDITION` if a consumer with an earlier SDK holds an item. An idle one cannot be seen,

@@ -6,7 +6,8 @@ import { scanJobs } from "../../console/live/job-scan.ts";
 import type { Command } from "../client/command.ts";
 import { CommandError } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";
-import { needsSupport, onJob, orderFlags, orderOf, report } from "../job/order.ts";
+import { orderFlags, orderOf } from "../client/order-flags.ts";
+import { needsSupport, onJob, report } from "../job/order.ts";
 import { run, withdraw } from "../job/requests.ts";
 import { jobJson, jobTable, jobText, requestText } from "../printers/jobs.ts";
 import { lines, print } from "../printers/report.ts";
@@ -15,7 +16,9 @@ const list: Command = {
   name: "job list",
   usage: "[prefix]",
   summary: "Lists the schedules and singletons, with their next runs and last results",
-  details: "A user who may not read the whole prefix, or without one all keys, gets the jobs that their roles cover.",
+  details:
+    "A user who may not read the whole prefix, or without one all keys, gets the jobs that their roles cover. " +
+    "A singleton that has never failed or returned is listed only while it has an instance or a pause.",
   async run(context) {
     context.expectAtMost(1, "job list takes at most a prefix");
     const { jobs, isTruncated } = await listReadable(context, context.args[0] ?? "");

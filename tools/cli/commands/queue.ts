@@ -1,16 +1,15 @@
 // `queue list|show|items|retry|discard|pause|resume`: shows and repairs work queues.
 
-import { hostname } from "node:os";
 import { shellQuote } from "../../../lib/text/shell-quote.ts";
 import { entryStates, listQueues, type Queue } from "../../../recipes/for-tools.ts";
 import { isDenied } from "../../../sdk/for-recipes.ts";
 import { openQueue, readQueueStatus, toItemRows, toQueueRow } from "../../console/live/queue-rows.ts";
 import { scanQueues } from "../../console/live/queue-scan.ts";
 import type { ItemRow, QueueRow, QueueStatus } from "../../console/shared/queues.ts";
-import { clusterUserOf } from "../client/cluster-user.ts";
 import type { Command } from "../client/command.ts";
 import { badArguments, CommandError } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";
+import { orderFlags, orderOf } from "../client/order-flags.ts";
 import { confirm } from "../client/prompt.ts";
 import { onStop } from "../client/until-signal.ts";
 import { flag } from "../flag.ts";
@@ -19,7 +18,6 @@ import { lines, print } from "../printers/report.ts";
 
 const blindSpot =
   "Consumers in Go or with an earlier SDK ignore a pause. This command cannot see them, unless one with an earlier SDK holds an item.";
-const maxAuthorLength = 200;
 
 const list: Command = {
   name: "queue list",
@@ -44,8 +42,8 @@ async function listReadable(
     const { queues, isTruncated } = await listQueues(client, { startsWith, ...context.callOptions });
     return { queues: queues.map(toQueueRow), isTruncated };
   } catch (error) {
-    const user = isDenied(error) ? clusterUserOf(context) : "";
-    if (user === "") throw error;
+    const user = isDenied(error) ? await client.readStatedUser() : undefined;
+    if (user === undefined) throw error;
     const { queues, isTruncated } = await scanQueues(client, user, new AbortController().signal);
     context.warn(`Listing only the queues that user ${user} may read.`);
     return { queues: queues.filter(({ name }) => name.startsWith(startsWith)), isTruncated };
@@ -206,17 +204,14 @@ const pause: Command = {
   summary: "Pauses a queue until it is resumed, also across deploys",
   details: `Running items finish, and items can still be added. ${blindSpot} It then fails, and names that consumer.`,
   flags: [
-    flag.string("reason", "Why; shown by queue show"),
+    ...orderFlags,
     flag.boolean("create", "Also pauses a queue that does not exist, such as one that was emptied"),
   ],
   async run(context) {
     const name = nameOf(context, "queue pause", 1);
     if (!context.flags.boolean("create"))
       await openExisting(context, name, "pause", "; to pause it anyway, add --create");
-    const user = clusterUserOf(context) || context.io.environment["USER"] || context.io.environment["USERNAME"];
-    const by = (user ? `${user}@${hostname()}` : hostname()).slice(0, maxAuthorLength);
-    const order = { by, reason: context.flags.string("reason") || undefined, ...context.callOptions };
-    const isChanged = await openQueue(await context.client(), name).pause(order);
+    const isChanged = await openQueue(await context.client(), name).pause(await orderOf(context));
     const text = isChanged ? `Paused queue ${name}.` : `Queue ${name} is paused already.`;
     await print(context, { queue: name, isChanged }, () => lines([text]));
     context.warn(blindSpot);

@@ -5,13 +5,14 @@ import type { JobHandle, JobOrderOptions, JobResult, SlotSelection } from "../..
 import { QuorateError } from "../../../sdk/index.ts";
 import { badArguments, CommandError, exitStatus } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";
+import { orderFlags, orderOf } from "../client/order-flags.ts";
 import { confirm } from "../client/prompt.ts";
 import { parseTimestampMs } from "../client/timestamp.ts";
 import { onStop } from "../client/until-signal.ts";
 import { flag } from "../flag.ts";
 import { endText, requestText, slotsText } from "../printers/jobs.ts";
 import { isJsonOutput, lines, print } from "../printers/report.ts";
-import { needsSupport, onJob, orderFlags, orderOf, report } from "./order.ts";
+import { needsSupport, onJob, report } from "./order.ts";
 
 export const run = onJob(
   {

@@ -1,7 +1,14 @@
 // Reads the status and the items of a queue as JSON, for the console and for `quorate queue`.
 
 import { isUtf8 } from "node:buffer";
-import { Queue, type QueueEntry, type QueueInfo, readQueueInfo, readQueueState } from "../../../recipes/for-tools.ts";
+import {
+  describeAuthor,
+  Queue,
+  type QueueEntry,
+  type QueueInfo,
+  readQueueInfo,
+  readQueueState,
+} from "../../../recipes/for-tools.ts";
 import { bytesCodec, type CallOptions, type Client } from "../../../sdk/index.ts";
 import { readAttributions } from "../../diagnostics/attribution.ts";
 import type { ItemRow, QueueRow, QueueStatus } from "../shared/queues.ts";
@@ -12,7 +19,7 @@ export const openQueue = (client: Client, name: string): Queue<Uint8Array> =>
 
 export const toQueueRow = ({ pause, ...counts }: QueueInfo): QueueRow => ({
   ...counts,
-  pause: pause && { by: pause.by, at: pause.at?.toJSON(), reason: pause.reason },
+  pause: pause && { by: describeAuthor(pause, pause.by), at: pause.at?.toJSON(), reason: pause.reason },
 });
 
 export async function readQueueStatus(client: Client, name: string, options: CallOptions): Promise<QueueStatus> {

@@ -2,7 +2,13 @@
 
 import { shellQuote } from "../../../lib/text/shell-quote.ts";
 import { sleep } from "../../../lib/time/timers.ts";
-import { longWaitMs, type QueueClaim, type QueueState, readQueueState } from "../../../recipes/for-tools.ts";
+import {
+  describeAuthor,
+  longWaitMs,
+  type QueueClaim,
+  type QueueState,
+  readQueueState,
+} from "../../../recipes/for-tools.ts";
 import { readAttributions } from "../attribution.ts";
 import { hasCode } from "../client-errors.ts";
 import { describeHolder, type ExplainContext } from "../explain/explanation.ts";
@@ -25,7 +31,8 @@ export const isUnattended = ({ waiting, claims, pause }: QueueState, nowMs: numb
 
 export function pauseFindings(name: string, { pause, claims }: QueueState): readonly Finding[] {
   if (pause === undefined) return [];
-  const by = pause.reason === undefined ? pause.by : `${pause.by} (${pause.reason})`;
+  const author = describeAuthor(pause, pause.by);
+  const by = pause.reason === undefined ? author : `${author}: ${pause.reason}`;
   const ignoring = claims.find(({ obeysPause }) => !obeysPause);
   const who = ignoring && describeHolder(ignoring.info, ignoring.leaseId);
   return [

@@ -78,7 +78,7 @@ for (const target of targets()) {
       assert(text.includes("no route") && !text.includes("\u001b"), text);
     }
     assert.match((await run("pause Q --reason=repair")).stderr, /Go or with an earlier SDK.*cannot see/);
-    assert.match((await json("show Q")).pause.by, /^ann@/);
+    assert.match((await json("show Q")).pause.by, /^ann( \(stated\))?$/);
     assert.deepEqual(await json(`retry Q ${id}`), { queue: queue.name, retried: 1 });
     assert.equal((await json(`show Q ${id}`)).state, "ready");
     assert.deepEqual(await json("resume Q"), { queue: queue.name, isChanged: true });

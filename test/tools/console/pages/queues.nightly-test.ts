@@ -68,7 +68,7 @@ test("a user finds, reads and retries one dead letter, and every write changes o
   await click("Resume");
   await dialog.getByText("bob has paused it again").waitFor();
   await click("Cancel");
-  await page.getByText("Paused by bob").waitFor();
+  await page.getByText("Paused by bob (stated)").waitFor();
   await click("Resume…");
   await click("Resume");
   await page.getByText("Resumed").waitFor();
