@@ -1,11 +1,13 @@
 // Calls the console API the way the UI does.
 import type { ConsoleServer } from "../../../tools/console/console-server.ts";
+import type { Attempt } from "../../../tools/console/shared/session.ts";
 
 export interface ApiResponse<T> {
   readonly status: number;
   readonly body: T;
   /** The session cookie, if the response set one. */
   readonly cookie: string | undefined;
+  readonly storeId: string | undefined;
 }
 
 export interface RequestOptions {
@@ -14,6 +16,9 @@ export interface RequestOptions {
   readonly cookie?: string | undefined;
   /** The user whose data the calling page shows. */
   readonly pageUser?: string;
+  readonly attempt?: Attempt;
+  /** The store whose data the calling page shows. */
+  readonly storeId?: string | undefined;
 }
 
 export async function callApi<T>(
@@ -21,11 +26,13 @@ export async function callApi<T>(
   path: string,
   options: RequestOptions = {},
 ): Promise<ApiResponse<T>> {
-  const { body, cookie, pageUser } = options;
+  const { body, cookie, pageUser, attempt = "first", storeId } = options;
   const response = await fetch(new URL(`api${path}`, url), {
     headers: {
       "quorate-console": "page",
       ...(cookie === undefined ? {} : { cookie }),
+      "quorate-console-attempt": attempt,
+      ...(storeId === undefined ? {} : { "quorate-console-store": storeId }),
       ...(pageUser === undefined ? {} : { "quorate-console-user": pageUser }),
     },
     ...(body === undefined ? {} : { method: "POST", body: JSON.stringify(body) }),
@@ -34,6 +41,7 @@ export async function callApi<T>(
     status: response.status,
     body: (await response.json()) as T,
     cookie: response.headers.get("set-cookie")?.split(";")[0],
+    storeId: response.headers.get("quorate-console-store") ?? undefined,
   };
 }
 

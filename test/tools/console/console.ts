@@ -3,10 +3,10 @@
 import type { KeyPair } from "../../../lib/net/key-pair.ts";
 import { systemClock } from "../../../lib/time/system-clock.ts";
 import type { TlsSource } from "../../../sdk/for-recipes.ts";
-import { connect } from "../../../sdk/index.ts";
+import { type ClientOptions, connect } from "../../../sdk/index.ts";
 import { ConsoleServer } from "../../../tools/console/console-server.ts";
 
-export interface TestConsoleOptions {
+export interface TestConsoleOptions extends Pick<ClientOptions, "dial"> {
   readonly endpoints: string | readonly string[];
   readonly tls?: TlsSource;
   /** Serves HTTPS with this certificate. */
@@ -25,6 +25,7 @@ export async function startConsole(options: TestConsoleOptions): Promise<Console
         endpoints,
         namespace,
         ...(tls === undefined ? {} : { tls }),
+        dial: options.dial,
         lazy: true,
         storeReplacedPolicy: "follow",
         ...identity,

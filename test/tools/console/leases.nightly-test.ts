@@ -63,11 +63,11 @@ test("paginates leases and finds them by ID substring", async () => {
     Array.from({ length: 120 }, async (_, index) => (await client.lease.grant({ ttl: `${100 + index}s` })).id),
   );
   const load = async (): Promise<LeasePage> => (await callApi<LeasePage>(shown, "/leases")).body;
-  await waitFor("all leases are listed", async () => (await load()).total >= ids.length);
+  await waitFor("all leases are listed", async () => (await load()).total! >= ids.length);
   const first = await load();
   const last = (await callApi<LeasePage>(shown, "/leases?page=999")).body;
   assert.equal(first.leases.length, first.pageSize);
-  assert.equal(last.page, Math.ceil(first.total / first.pageSize) - 1);
+  assert.equal(last.page, Math.ceil(first.total! / first.pageSize) - 1);
   const id = formatLeaseId(ids[7]!);
   const { leases } = await find(id.slice(2));
   assert.deepEqual([leases[0]?.id, leases[0]?.ttlMs, leases[0]?.keyCount], [id, 107_000, 0]);

@@ -43,9 +43,10 @@ const previewSchema = named.extend({
   text: z.string().max(1024 * 1024),
   baseVersion: version,
   plainText: z.array(nonEmptyString).optional(),
+  create: z.boolean().default(false),
 });
 const publishSchema = previewSchema.extend({
-  create: z.boolean().default(false),
+  latestVersion: version.default(0),
   mayShareWithPlainKeys: z.boolean().default(false),
   message: z.string(),
   canary: z
@@ -56,6 +57,7 @@ const publishSchema = previewSchema.extend({
     ])
     .optional(),
 });
+const promoteSchema = named.extend({ version });
 const rollbackSchema = named.extend({
   message: z.string(),
   baseVersion: version,
@@ -105,11 +107,12 @@ export const configRoutes: readonly Route[] = [
   {
     method: "POST",
     path: "/configs/preview",
-    // A preview changes nothing, but is a write route so that a read-only console never parses documents.
-    async write(context): Promise<Preview> {
+    // A read-only console never parses documents.
+    isForWriters: true,
+    async read(context): Promise<Preview> {
       const { client, body, signal } = context;
-      const { name, text, baseVersion: from, plainText } = validate(previewSchema, body);
-      const { releases, isNew } = await openToWrite(context, name);
+      const { name, text, baseVersion: from, plainText, create } = validate(previewSchema, body);
+      const { releases, isNew } = await openToWrite(context, name, create);
       const diff = await releases.diff(await parse(text), { from, plainText, timeout, signal });
       return { ...diff, sharedPrefix: isNew ? await findSharedPrefix(client, name, signal) : undefined };
     },
@@ -118,21 +121,27 @@ export const configRoutes: readonly Route[] = [
     method: "POST",
     path: "/configs/publish",
     async write(context) {
-      const { name, text, mayShareWithPlainKeys, ...options } = validate(publishSchema, context.body);
+      const { name, text, mayShareWithPlainKeys, latestVersion: _, ...options } = validate(publishSchema, context.body);
       const values = await parse(text);
-      const { releases, isNew } = await openToWrite(context, name);
+      const { releases, isNew } = await openToWrite(context, name, options.create);
       if (isNew && options.create && !mayShareWithPlainKeys) await checkOwnPrefix(context, name);
       const wait = { wait: true, autoPromote: false, timeout: rolloutTimeout } as const;
       return unlessRolledBack(await releases.publish(values, { ...options, ...wait }));
     },
+    findOutcome: findPublished,
   },
   {
     method: "POST",
     path: "/configs/promote",
     async write(context) {
-      const { name, ...options } = validate(named.extend({ version }), context.body);
+      const { name, ...options } = validate(promoteSchema, context.body);
       const { releases } = await openToWrite(context, name);
       return unlessRolledBack(await releases.promote({ ...options, wait: true, timeout: rolloutTimeout }));
+    },
+    async findOutcome(context) {
+      const { name, version } = validate(promoteSchema, context.body);
+      const [found] = await findReleases(context, name, (one) => one.version === version && one.state !== "canary");
+      return found && unlessRolledBack(found);
     },
   },
   {
@@ -149,8 +158,43 @@ export const configRoutes: readonly Route[] = [
       const { releases } = await openToWrite(context, name);
       return unlessRejected(await releases.rollback({ ...options, wait: true, timeout: rolloutTimeout }));
     },
+    async findOutcome(context) {
+      const { name, baseVersion, target } = validate(rollbackSchema, context.body);
+      const [found] = await findReleases(context, name, ({ version, state, restores }) =>
+        "to" in target
+          ? version > baseVersion && restores === target.to
+          : version === target.version && state === "rolledBack",
+      );
+      return found;
+    },
   },
 ];
+
+/** Returns what has become of the releases that `isWanted` selects, newest first. */
+async function findReleases(
+  context: RequestContext,
+  name: string,
+  isWanted: (release: ReleaseInfo) => boolean,
+): Promise<readonly PublishResult[]> {
+  const history = await open(context, name).history({ limit: maxHistoryRows, timeout, signal: context.signal });
+  const stableVersion = history.find(({ state }) => state === "released")?.version ?? 0;
+  return history.filter(isWanted).map(({ state, version, reason }) => ({ state, version, stableVersion, reason }));
+}
+
+/** Looks for a release with the request's values, among those that the user had not seen. */
+async function findPublished(context: RequestContext): Promise<PublishResult | undefined> {
+  const { name, text, plainText, message, canary, baseVersion, latestVersion } = validate(publishSchema, context.body);
+  const values = await parse(text);
+  const isCandidate = (one: ReleaseInfo): boolean =>
+    one.version > Math.max(baseVersion, latestVersion) &&
+    one.message === message &&
+    (canary !== undefined || one.state !== "canary");
+  for (const found of await findReleases(context, name, isCandidate)) {
+    const options = { from: found.version, plainText, timeout, signal: context.signal } as const;
+    if ((await open(context, name).diff(values, options)).differences.length === 0) return unlessRolledBack(found);
+  }
+  return undefined;
+}
 
 function unlessRolledBack(result: PublishResult): PublishResult {
   if (result.state !== "rolledBack") return unlessRejected(result);
@@ -173,11 +217,15 @@ const open = ({ client, user }: RequestContext, name: string): ConfigReleases =>
 async function openToWrite(
   context: RequestContext,
   name: string,
+  mustBeNew = false,
 ): Promise<{ readonly releases: ConfigReleases; readonly isNew: boolean }> {
   const { client, signal } = context;
   const releases = open(context, name);
   const [newest] = await releases.history({ limit: 1, timeout, signal });
   const isNew = newest === undefined;
+  if (mustBeNew && !isNew) {
+    throw new ApiError("CONFLICT", `failed to create ${name}: it exists; choose another name, or publish on its page`);
+  }
   if (isNew) await checkNewName(client, name, signal);
   signal.throwIfAborted();
   return { releases, isNew };

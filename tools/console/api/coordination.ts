@@ -2,9 +2,9 @@
 // retrying dead letters.
 import { z } from "zod";
 import type { Clock } from "../../../lib/time/clock.ts";
-import { checkLeaseNamespace, Queue } from "../../../recipes/for-tools.ts";
+import { checkLeaseNamespace, Queue, readLease } from "../../../recipes/for-tools.ts";
 import { formatLeaseId } from "../../../sdk/for-recipes.ts";
-import { type Client, compare, op } from "../../../sdk/index.ts";
+import { bytesCodec, type Client, compare, op } from "../../../sdk/index.ts";
 import { ApiError } from "../http/api-error.ts";
 import type { Route } from "../http/routes.ts";
 import { leaseIdSchema, nonEmptyString, validate } from "../http/validate.ts";
@@ -23,6 +23,8 @@ const maxRows = 2_000;
 /** Maximum number of holders included in a list row. */
 const maxHolders = 3;
 const longWaitMs = 60_000;
+/** The waiters of these are standbys, for which a long wait is normal. */
+const standbyKinds: readonly LockRow["kind"][] = ["election", "singleton", "schedule"];
 const maxContenders = 300;
 const maxValueLength = 1_000;
 
@@ -102,13 +104,24 @@ export const coordinationRoutes: readonly Route[] = [
       await release(client, validate(releaseSchema, body), signal);
       return {};
     },
+    async findOutcome({ client, body, signal }): Promise<object | undefined> {
+      const { key, token, leaseId, scope } = validate(releaseSchema, body);
+      const isReleased =
+        scope === "lease"
+          ? (await readLease(client, leaseId, signal)) === undefined
+          : (await client.kv.get(key, { codec: bytesCodec, signal }))?.createRevision !== BigInt(token);
+      return isReleased ? {} : undefined;
+    },
   },
 ];
 
-/** Sorts entries with a long-blocked waiter first, because they may be stuck, and the rest by name. */
-const byUrgency = (a: LockRow, b: LockRow): number => stuckMs(b) - stuckMs(a) || (a.name < b.name ? -1 : 1);
+/** Sorts the locks that block a waiter first: by their wait once it is long, so that busy locks keep their order. */
+const byUrgency = (a: LockRow, b: LockRow): number => urgencyOf(b) - urgencyOf(a) || (a.name < b.name ? -1 : 1);
 
-const stuckMs = ({ longestWaitMs = 0 }: LockRow): number => (longestWaitMs < longWaitMs ? 0 : longestWaitMs);
+function urgencyOf({ kind, longestWaitMs }: LockRow): number {
+  if (longestWaitMs === undefined || standbyKinds.includes(kind)) return 0;
+  return longestWaitMs < longWaitMs ? 1 : longestWaitMs;
+}
 
 function toRow(view: LockView, locks: LockState, clock: Clock): LockRow {
   const { use: kind, name, permits, holders, waiters } = locks;
@@ -157,6 +170,6 @@ async function release(
   const { succeeded } = await (scope === "key" ? stillExists.then(op.delete(key)) : stillExists).commit({ signal });
   if (!succeeded) throw new ApiError("CONFLICT", "failed to release: the holder has already released the key");
   if (scope !== "lease") return;
-  await checkLeaseNamespace(client, leaseId);
+  await checkLeaseNamespace(client, leaseId, signal);
   await client.lease.revoke(leaseId, { signal });
 }

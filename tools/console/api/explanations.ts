@@ -14,7 +14,9 @@ export const explanationRoutes: readonly Route[] = [
     async read({ client, user, signal, language, params }): Promise<Explanation> {
       const { kind, name } = validate(paramsSchema, params);
       const { findings } = await explain(client, kind, name, { signal, user });
-      return { findings: translateAll(findings, language) };
+      // A queue has no keys once its items are done, which is its normal state, so similar names would only distract.
+      const empty = findings.find(({ code }) => code === "queue.none");
+      return { findings: translateAll(empty === undefined ? findings : [{ ...empty, level: "good" }], language) };
     },
   },
 ];

@@ -6,8 +6,9 @@ import { ignoreCodes } from "../../diagnostics/client-errors.ts";
 import { readHistory } from "../../diagnostics/index.ts";
 import { ApiError, toApiError } from "../http/api-error.ts";
 import type { RequestContext, Route } from "../http/routes.ts";
+import { repeatWrite } from "../http/run-write.ts";
 import { leaseIdSchema, revisionSchema, validate } from "../http/validate.ts";
-import { deleteBatch, deleteGuarded, putGuarded } from "../keys/change-keys.ts";
+import { deleteBatch, deleteGuarded, findPutRevision, type GuardedPut, putGuarded } from "../keys/change-keys.ts";
 import { watchChanges } from "../keys/changes.ts";
 import { type Children, readChildren } from "../keys/children.ts";
 import { keyId, keyOf, named, textToKey } from "../keys/key-id.ts";
@@ -37,6 +38,7 @@ const putSchema = z.object({
   name: z.string().optional(),
   value: z.object({ text: z.string(), encoding: z.enum(["utf-8", "base64"]) }),
   revision: revisionSchema,
+  leaseId: leaseIdSchema.optional(),
 });
 const deletionSchema = z.object({ revision: revisionSchema, withRecords: z.boolean().default(false) });
 const deleteSchema = deletionSchema.extend({ key: z.string() });
@@ -51,9 +53,9 @@ export const keyRoutes: readonly Route[] = [
   { method: "GET", path: "/keys/key", read: getKey },
   { method: "GET", path: "/keys/revision", read: getRevision },
   { method: "GET", path: "/keys/history", read: getHistory },
-  { method: "POST", path: "/keys/put", write: put },
-  { method: "POST", path: "/keys/delete", write: remove },
-  { method: "POST", path: "/keys/delete-batch", write: removeBatch },
+  { method: "POST", path: "/keys/put", write: put, findOutcome: findPut },
+  { method: "POST", path: "/keys/delete", write: remove, findOutcome: repeatWrite },
+  { method: "POST", path: "/keys/delete-batch", write: removeBatch, findOutcome: repeatWrite },
 ];
 
 const idIn = ({ query }: RequestContext, name: string): ByteString => keyOf(query.get(name) ?? "");
@@ -189,12 +191,22 @@ async function getHistory(context: RequestContext): Promise<KeyHistory> {
   return history ?? { key: named(key).name, versions: [], before: "compacted" };
 }
 
-async function put({ client, body, signal }: RequestContext): Promise<PutResponse> {
-  const { key: id, name, value, revision } = validate(putSchema, body);
+function readPut(body: unknown): GuardedPut {
+  const { key: id, name, value, ...rest } = validate(putSchema, body);
   const key = nonEmpty(id === undefined ? textToKey(name ?? "") : keyOf(id));
-  const bytes = Buffer.from(value.text, value.encoding);
-  await refuseRecord(client, key, bytes, signal);
-  return { ...named(key), revision: await putGuarded(client, key, bytes, revision, signal) };
+  return { key, value: Buffer.from(value.text, value.encoding), ...rest };
+}
+
+async function put({ client, body, signal }: RequestContext): Promise<PutResponse> {
+  const request = readPut(body);
+  await refuseRecord(client, request, signal);
+  return { ...named(request.key), revision: await putGuarded(client, request, signal) };
+}
+
+async function findPut({ client, body, signal }: RequestContext): Promise<PutResponse | undefined> {
+  const request = readPut(body);
+  const revision = await findPutRevision(client, request, signal);
+  return revision === undefined ? undefined : { ...named(request.key), revision };
 }
 
 async function remove({ client, body, signal }: RequestContext): Promise<object> {

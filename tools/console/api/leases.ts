@@ -1,8 +1,9 @@
 // API routes for listing, inspecting and revoking leases.
 
 import { z } from "zod";
+import { leaseId as paddedLeaseId } from "../../../lib/text/go-text.ts";
 import { checkLeaseNamespace, listKeyLeases } from "../../../recipes/for-tools.ts";
-import { formatLeaseId, ignoreDenial, isDenied } from "../../../sdk/for-recipes.ts";
+import { ignoreDenial, isDenied } from "../../../sdk/for-recipes.ts";
 import { type Client, QuorateError } from "../../../sdk/index.ts";
 import { ApiError } from "../http/api-error.ts";
 import type { RequestContext, Route } from "../http/routes.ts";
@@ -28,7 +29,7 @@ export const leaseRoutes: readonly Route[] = [
         throw new ApiError("INVALID", `invalid find: expected at most ${maxFindLength} characters, got ${find.length}`);
       const all = await reader.ids().catch(ignoreDenial);
       if (all === undefined && find === "") {
-        const remedy = "search by key prefix instead";
+        const remedy = "search by lease ID or key prefix instead";
         throw new ApiError(
           "FORBIDDEN",
           `permission denied: listing leases requires read access to all leased keys; ${remedy}`,
@@ -43,7 +44,7 @@ export const leaseRoutes: readonly Route[] = [
       const pageIds = ids.slice(page * pageSize, (page + 1) * pageSize);
       const leases = await Promise.all(pageIds.map((id) => reader.read(id, keysInList)));
       return {
-        total: all?.length ?? ids.length,
+        total: all?.length,
         found: ids.length,
         page,
         pageSize,
@@ -77,6 +78,9 @@ export const leaseRoutes: readonly Route[] = [
       }
       return {};
     },
+    async findOutcome(context): Promise<object | undefined> {
+      return (await readerOf(context).readUncached(idOf(context), 0)) === undefined ? {} : undefined;
+    },
   },
 ];
 
@@ -92,14 +96,24 @@ const idOf = ({ params }: RequestContext): bigint => validate(z.object({ id: lea
 const notFound = ({ params }: RequestContext): ApiError =>
   new ApiError("NOT_FOUND", `lease ${params["id"]} not found: it expired or was revoked`);
 
-/** Finds leases by a substring of the lease ID or by a prefix of an attached key. */
+/** The IDs that `text` spells: in hex, or in decimal as in the JSON output of the command line. */
+function idsIn(text: string): readonly bigint[] {
+  const decimal = /^-?\d{1,19}$/.test(text) ? BigInt(text) : 0n;
+  const hex = leaseIdSchema.safeParse(text.replace(/^0x/, "")).data ?? 0n;
+  return [hex, decimal].filter((id) => id !== 0n && id === BigInt.asIntN(64, id));
+}
+
+/** Finds leases by their ID, by a part of it or by a prefix of an attached key. */
 async function search(
-  { client, signal }: RequestContext,
+  context: RequestContext,
   all: readonly bigint[],
   find: string,
 ): Promise<{ readonly ids: readonly bigint[]; readonly keySearch: LeasePage["keySearch"] }> {
+  const { client, signal } = context;
   const part = find.trim().toLowerCase();
-  const found = new Set(part === "" ? [] : all.filter((id) => formatLeaseId(id).includes(part)));
+  const found = new Set(part === "" ? [] : all.filter((id) => paddedLeaseId(id).includes(part)));
+  // A user who may not list the leases may still read one.
+  for (const id of idsIn(part)) if ((await readerOf(context).read(id, 0)) !== undefined) found.add(id);
   let keySearch: LeasePage["keySearch"] = "whole";
   try {
     const { keys, next } = await listKeyLeases(client, { prefix: find }, { limit: maxKeysSearched, signal });

@@ -7,25 +7,52 @@ import { ignoreCodes } from "../../diagnostics/client-errors.ts";
 import { ApiError } from "../http/api-error.ts";
 import type { Route } from "../http/routes.ts";
 import { nonEmptyString as name, validate } from "../http/validate.ts";
-import { keyOf, textToKey } from "../keys/key-id.ts";
+import { keyOf } from "../keys/key-id.ts";
+import { hasEffect, isOnSameKeys } from "../rbac/has-effect.ts";
 import { readRbacState, toPermission } from "../rbac/read-state.ts";
-import type { RbacRequest } from "../shared/rbac.ts";
+import { type RbacRequest, subjectOf } from "../shared/rbac.ts";
 
 export const rbacRoutes: readonly Route[] = [
   { method: "GET", path: "/rbac", read: ({ client, user, signal }) => readRbacState(client, user, signal) },
   {
     method: "POST",
     path: "/rbac",
-    async write({ client, body, signal }) {
-      await applyRbacRequest(client, body, signal);
+    async write({ client, user, body, signal }) {
+      const request = validate(requestSchema, body);
+      const { seen } = validate(seenSchema, body);
+      await inTurn("role" in request ? request.role : "", async () => {
+        if (seen !== undefined && seen !== subjectOf(await readRbacState(client, user, signal), request)) {
+          const cause = "the role or user has changed since it was shown; close this dialog, and review it";
+          throw new ApiError("CONFLICT", `failed to change access control: ${cause}`);
+        }
+        await applyRbacRequest(client, request, signal);
+      });
       return {};
+    },
+    async findOutcome({ client, user, body, signal }) {
+      const request = validate(requestSchema, body);
+      const state = await readRbacState(client, user, signal);
+      // What existed before is not the work of this request, which then fails when it is repeated.
+      const wasThere = request.do.startsWith("add-") && validate(seenSchema, body).seen === subjectOf(state, request);
+      return !wasThere && hasEffect(state, request) ? {} : undefined;
     },
   },
 ];
 
-// Validates and applies a change to users, roles or the auth status.
+/** The Auth API has no conditional writes, so at least this process must not overlap its requests for one role. */
+const lastTurns = new Map<string, Promise<void>>();
 
-const requestSchema: z.ZodType<RbacRequest> = z.discriminatedUnion("do", [
+async function inTurn(role: string, work: () => Promise<void>): Promise<void> {
+  if (role === "") return work();
+  // The wait ends with the timeouts of the earlier requests, and `work` does nothing once its signal has aborted.
+  const turn = Promise.allSettled([lastTurns.get(role)]).then(work);
+  lastTurns.set(role, turn);
+  await turn.finally(() => lastTurns.get(role) === turn && lastTurns.delete(role));
+}
+
+const seenSchema = z.object({ seen: z.string().optional() });
+
+export const requestSchema = z.discriminatedUnion("do", [
   z.object({ do: z.literal(["add-user", "change-password"]), user: name, password: name }),
   z.object({ do: z.literal("delete-user"), user: name }),
   z.object({ do: z.literal(["grant-role", "revoke-role"]), user: name, role: name }),
@@ -43,10 +70,9 @@ const requestSchema: z.ZodType<RbacRequest> = z.discriminatedUnion("do", [
   z.object({ do: z.literal("revoke"), role: name, key: z.string(), end: z.string() }),
   z.object({ do: z.literal("enable-auth"), password: name }),
   z.object({ do: z.literal("disable-auth") }),
-]);
+]) satisfies z.ZodType<RbacRequest>;
 
-function applyRbacRequest(client: Client, body: unknown, signal: AbortSignal): Promise<unknown> {
-  const request = validate(requestSchema, body);
+function applyRbacRequest(client: Client, request: RbacRequest, signal: AbortSignal): Promise<unknown> {
   const { users, roles } = client.auth;
   switch (request.do) {
     case "add-user":
@@ -91,10 +117,7 @@ async function grant(
   const { permissions } = await client.auth.roles.get(role, { signal });
   const hasOtherAccess = permissions
     .map(toPermission)
-    .some(
-      (held) =>
-        held.scope === scope && (scope === "all" || keyOf(held.key.id) === textToKey(path)) && held.access !== access,
-    );
+    .some((held) => isOnSameKeys(held, request) && held.access !== access);
   const keys = scope === "all" ? { prefix: "" } : scope === "prefix" ? { prefix: path } : path;
   await client.auth.roles.grantPermission(role, hasOtherAccess ? "readwrite" : access, keys, { signal });
 }

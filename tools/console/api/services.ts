@@ -4,7 +4,7 @@ import { z } from "zod";
 import { fieldsOf } from "../../../lib/text/json-fields.ts";
 import type { Clock } from "../../../lib/time/clock.ts";
 import { sleepUnref } from "../../../lib/time/sleep.ts";
-import type { LeasedInstance, ServiceEndpoint } from "../../../recipes/for-tools.ts";
+import { type LeasedInstance, Registry, type ServiceEndpoint } from "../../../recipes/for-tools.ts";
 import { formatLeaseId, isDenied } from "../../../sdk/for-recipes.ts";
 import type { Client } from "../../../sdk/index.ts";
 import { ApiError } from "../http/api-error.ts";
@@ -13,13 +13,8 @@ import { validate } from "../http/validate.ts";
 import { findCalls } from "../live/call-graph.ts";
 import type { ChangeSet } from "../live/change-set.ts";
 import { findConfigProblems } from "../live/config-problems.ts";
-import {
-  acquireServiceView,
-  acquireViewOf,
-  identityOf,
-  maxDepartures,
-  type ServiceView,
-} from "../live/service-view.ts";
+import { identityOf, maxDepartures } from "../live/departure-log.ts";
+import { acquireServiceView, acquireViewOf, type ServiceView } from "../live/service-view.ts";
 import { readablePrefixes } from "../rbac/readable-roots.ts";
 import type { Explanation } from "../shared/explanation.ts";
 import type {
@@ -47,7 +42,13 @@ const minUpdateIntervalMs = 300;
 
 const instanceSchemaOf = ({ servicePrefix }: Client) =>
   z
-    .object({ service: z.string(), key: z.string(), address: z.string(), instanceId: z.string().optional() })
+    .object({
+      service: z.string(),
+      key: z.string(),
+      address: z.string(),
+      instanceId: z.string().optional(),
+      revision: z.string().optional(),
+    })
     .refine(({ service, key }) => key.startsWith(`${servicePrefix}${service}/`), {
       path: ["key"],
       error: "expected a key of the service",
@@ -101,13 +102,31 @@ export const serviceRoutes: readonly Route[] = [
 
 /** Builds a drain or resume route. */
 function drainRoute(path: string, work: "drain" | "resume"): Route {
+  const readRequest = async ({ client, body, signal }: RequestContext) => {
+    const { instanceId: registrationId, revision, ...place } = validate(instanceSchemaOf(client), body);
+    const instances = await new Registry(client).inspect(place.service, { signal, timeout: "10s" });
+    const current = instances.find((one) => one.key === place.key && one.registrationId === registrationId);
+    return { instance: { ...place, registrationId }, revision, current };
+  };
   return {
     method: "POST",
     path,
-    async write({ client, clock, body }): Promise<DrainResponse> {
-      const { service, key, address, instanceId } = validate(instanceSchemaOf(client), body);
-      using pooled = await acquireViewOf(client, service, clock);
-      return { result: await pooled.view.request(work, { service, key, address, registrationId: instanceId }) };
+    async write(context): Promise<DrainResponse> {
+      const { instance, revision, current } = await readRequest(context);
+      // It may have been resumed and drained again, for a reason that the user has not seen.
+      if (revision !== undefined && current?.state === "drained" && current.revision.toString() !== revision) {
+        const cause = "the instance has changed since it was shown; review it, and resume it again";
+        throw new ApiError("CONFLICT", `failed to ${work} ${instance.address}: ${cause}`);
+      }
+      using pooled = await acquireViewOf(context.client, instance.service, context.clock);
+      return { result: await pooled.view.request(work, instance, context.signal) };
+    },
+    async findOutcome(context): Promise<DrainResponse | undefined> {
+      const { instance, current } = await readRequest(context);
+      if (current === undefined)
+        return work === "drain" && instance.registrationId === undefined ? { result: "removed" } : undefined;
+      const isDone = work === "drain" ? current.state === "drained" : current.state === "listed";
+      return isDone ? { result: "done" } : undefined;
     },
   };
 }
@@ -176,6 +195,8 @@ function changeOf(view: ServiceView, name: string, endpoints: readonly ServiceEn
   const seenAtMs = view.changedAtMs(name);
   if (seenAtMs !== undefined) return { unchangedMs: clock.nowMs() - seenAtMs, changeSource: "seen" };
   const newestMs = endpoints.reduce((newest, { registeredAt }) => Math.max(newest, registeredAt?.getTime() ?? 0), 0);
+  const leftMs = view.departures(name)[0]?.wallMs ?? 0;
+  if (leftMs > newestMs) return { unchangedMs: Math.max(0, clock.wallMs() - leftMs), changeSource: "seen" };
   if (newestMs > 0) return { unchangedMs: Math.max(0, clock.wallMs() - newestMs), changeSource: "registered" };
   return { unchangedMs: clock.nowMs() - view.sinceMs, changeSource: "watched" };
 }
@@ -185,27 +206,24 @@ async function serviceUpdate(view: ServiceView, name: string, clock: Clock): Pro
   const instances = await view.inspect(name);
   // An instance that is being drained has left the catalog, but not the service.
   const present = new Set(instances.map(identityOf));
-  const departures = seen.filter(({ instance, how }) => how === "vanished" || !present.has(identityOf(instance)));
-  const nowMs = clock.nowMs();
+  const departures = seen.filter(({ identity, how }) => how === "vanished" || !present.has(identity));
   return {
     instances: shownInstances(instances).map((instance) => toInstanceRow(instance, clock.wallMs())),
     versions: sharesOf(instances.map(({ metadata }) => versionOf(metadata))),
     omitted: Math.max(0, instances.length - maxInstances),
     isCheckerMissing: instances.some(({ isCheckerMissing }) => isCheckerMissing),
-    departures: departures.map(({ instance, how, atMs, revision }): Departure => {
-      const { address, id, metadata, zone } = instance;
+    departures: departures.map(({ address, metadata, how, wallMs, revision }): Departure => {
+      const { zone } = fieldsOf(metadata);
       return {
         address,
-        id,
         version: versionOf(metadata),
-        zone: truncate(zone),
+        zone: typeof zone === "string" ? truncate(zone) : undefined,
         how,
-        goneMs: nowMs - atMs,
+        goneMs: wallMs === undefined ? undefined : Math.max(0, clock.wallMs() - wallMs),
         revision: revision.toString(),
       };
     }),
     hasEarlierDepartures: seen.length === maxDepartures,
-    watchedMs: nowMs - view.sinceMs,
     staleMs: view.catalog.staleForMs(),
   };
 }

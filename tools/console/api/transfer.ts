@@ -4,6 +4,7 @@ import { z } from "zod";
 import { type RecipeKind, recipeTable } from "../../../recipes/for-tools.ts";
 import { ApiError } from "../http/api-error.ts";
 import type { RequestContext, Route } from "../http/routes.ts";
+import { repeatWrite } from "../http/run-write.ts";
 import { revisionSchema, validate } from "../http/validate.ts";
 import { keyId, keyOf } from "../keys/key-id.ts";
 import {
@@ -59,7 +60,7 @@ export const transferRoutes: readonly Route[] = [
   },
   { method: "POST", path: "/keys/import-preview", read: preview },
   { method: "POST", path: "/keys/import-records", read: judge },
-  { method: "POST", path: "/keys/import", write: apply },
+  { method: "POST", path: "/keys/import", write: apply, findOutcome: repeatWrite },
 ];
 
 async function preview({ client, body, signal }: RequestContext): Promise<ImportPreview> {

@@ -47,7 +47,7 @@ const defaultIntervals: HealthIntervals = {
 };
 
 /** A snapshot of cluster health, with untranslated findings. */
-export interface Health extends Omit<Overview, "findings"> {
+export interface Health extends Omit<Overview, "findings" | "areWorkloadsChecked"> {
   /** Sorted by severity, most severe first. */
   readonly findings: readonly Finding[];
 }

@@ -64,7 +64,7 @@ export class HealthRecord {
   }
 
   /** Returns the overview without findings. Requires at least one earlier call to `add`. */
-  snapshot(nowMs: number): Omit<Overview, "findings"> {
+  snapshot(nowMs: number): Omit<Overview, "findings" | "areWorkloadsChecked"> {
     const { report, atMs } = this.#last!;
     return {
       clusterId: report.clusterId,

@@ -23,6 +23,8 @@ import type { ErrorResponse, SessionState } from "../shared/session.ts";
 import { ApiError, toApiError } from "./api-error.ts";
 import { csrfHeader, isFromConsoleUi } from "./request-guard.ts";
 import type { Download, RequestContext, Route } from "./routes.ts";
+import { runWrite } from "./run-write.ts";
+import { storeIdOf } from "./store-id.ts";
 import { nonEmptyString, validate } from "./validate.ts";
 
 export interface ConsoleApiOptions extends Omit<SessionState, "isLoginRequired" | "user"> {
@@ -49,6 +51,11 @@ const heartbeatMs = 15_000;
 /** Names the user whose data the page shows, percent-encoded. It is empty if auth is disabled. */
 const userHeader = "quorate-console-user";
 
+/** In a response, the store that was read. In a write, the store whose data the page shows. */
+const storeHeader = "quorate-console-store";
+const attemptHeader = "quorate-console-attempt";
+
+const attemptSchema = z.enum(["first", "check", "again"]).default("first");
 const loginSchema = z.object({ name: nonEmptyString, password: nonEmptyString });
 
 export class ConsoleApi {
@@ -121,7 +128,7 @@ export class ConsoleApi {
   #authenticate(route: Route): MiddlewareHandler<Env> {
     const { authenticator, cookieName, canWrite } = this.#options;
     return async (c, next) => {
-      if ("write" in route && !canWrite) {
+      if (("write" in route || "isForWriters" in route) && !canWrite) {
         throw new ApiError(
           "READ_ONLY",
           "the console is read-only; start it with --write, or its member with --console-write",
@@ -135,7 +142,10 @@ export class ConsoleApi {
         throw new ApiError("USER_CHANGED", "request rejected: this page belongs to an earlier login; reload it");
       }
       c.set("principal", principal);
+      storeIdOf(principal.client);
       await next();
+      const storeId = storeIdOf(principal.client);
+      if (storeId !== undefined) c.res.headers.set(storeHeader, storeId);
     };
   }
 
@@ -152,7 +162,9 @@ export class ConsoleApi {
     const context: RequestContext = { client, user, signal, clock, health, params, query, body, language };
     if ("stream" in route) return this.#sendMessages(c, route.stream(context));
     if ("download" in route) return this.#sendFile(c, await route.download(context));
-    return json(c, await ("write" in route ? route.write(context) : route.read(context)));
+    if ("read" in route) return json(c, await route.read(context));
+    const attempt = validate(attemptSchema, c.req.header(attemptHeader));
+    return json(c, await runWrite(route, context, { attempt, storeId: c.req.header(storeHeader) }));
   }
 
   /**

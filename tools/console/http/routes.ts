@@ -24,15 +24,27 @@ export interface RequestContext {
 
 /** `path` uses Hono's syntax, such as `/leases/:id`, or `/services/:name{.+}` for a name that contains slashes. */
 export type Route = { readonly path: string } & (
-  | /** Returns JSON. POST is for queries that are too large for a URL. */
-  { readonly method: "GET" | "POST"; read(context: RequestContext): Promise<unknown> }
-  /** Modifies the cluster. A read-only console rejects it. */
-  | { readonly method: "POST"; write(context: RequestContext): Promise<unknown> }
+  | /** Returns JSON. POST is for queries that are too large for a URL. A read-only console rejects one `isForWriters`. */
+  { readonly method: "GET" | "POST"; readonly isForWriters?: true; read(context: RequestContext): Promise<unknown> }
+  | WriteRoute
   /** Streams newline-delimited JSON until the iterable ends or the browser disconnects. */
   | { readonly method: "GET"; stream(context: RequestContext): AsyncIterable<unknown> }
   /** Streams a file attachment. */
   | { readonly method: "GET"; download(context: RequestContext): Promise<Download> }
 );
+
+/** Modifies the cluster. A read-only console rejects it. */
+export interface WriteRoute {
+  readonly method: "POST";
+  write(context: RequestContext): Promise<unknown>;
+  /**
+   * Runs after `write` has ended with an unknown outcome. Returns its response if the cluster has its effect, and otherwise
+   * `undefined`, upon which `write` is repeated. Omit it if a repetition could take effect twice: the user then decides.
+   *
+   * @throws {ApiError} `CONFLICT` if the write was applied and has been undone.
+   */
+  findOutcome?(context: RequestContext): Promise<object | undefined>;
+}
 
 export interface Download {
   readonly name: string;

@@ -17,5 +17,5 @@ export const revisionSchema = z.int().min(0, "expected a non-negative integer");
 /** Parses a lease ID in hex, as `quorate lease list` prints it. */
 export const leaseIdSchema = z
   .string()
-  .regex(/^[0-9a-f]{1,16}$/i, "expected a lease ID of up to 16 hex digits")
-  .transform((hex) => BigInt.asIntN(64, BigInt(`0x${hex}`)));
+  .regex(/^-?[0-9a-f]{1,16}$/i, "expected a lease ID of up to 16 hex digits")
+  .transform((hex) => BigInt.asIntN(64, hex.startsWith("-") ? -BigInt(`0x${hex.slice(1)}`) : BigInt(`0x${hex}`)));

@@ -7,20 +7,27 @@ import type { Conflict, DeleteBatchResponse } from "../shared/keys.ts";
 import { after, type KeySpan, rangeOf, readKeys } from "./key-span.ts";
 import { readStoredKey, storedKey } from "./stored-key.ts";
 
+export interface GuardedPut {
+  readonly key: ByteString;
+  readonly value: Uint8Array;
+  /** The mod revision that the key must have; 0 if it must not exist. */
+  readonly revision: number;
+  /** Default: the key keeps its lease. */
+  readonly leaseId?: bigint | undefined;
+}
+
 /**
- * Puts a key if its mod revision equals `revision` (0 if the key must not exist). An attached lease is kept.
- *
  * @throws {ApiError} `CONFLICT`, with the current key in `details`.
+ * @throws {QuorateError} `LEASE_NOT_FOUND` if the lease has ended.
  */
 export async function putGuarded(
   client: Client,
-  key: ByteString,
-  value: Uint8Array,
-  revision: number,
+  { key, value, revision, leaseId }: GuardedPut,
   signal: AbortSignal,
 ): Promise<number> {
   const name = bytesOf(key);
-  const put = op.put(name, value, { codec: bytesCodec, keepLease: revision > 0 });
+  const lease = leaseId === undefined ? { keepLease: revision > 0 } : { leaseId };
+  const put = op.put(name, value, { codec: bytesCodec, ...lease });
   const result = await client
     .txn()
     .if(compare(name).modRevision("==", BigInt(revision)))
@@ -32,12 +39,24 @@ export async function putGuarded(
   const details: Conflict = { current: current === undefined ? null : storedKey(current) };
   throw new ApiError(
     "CONFLICT",
-    current === undefined ? "write conflict: the key was deleted by another client" : changed,
+    current === undefined ? "write conflict: the key was deleted after it was read" : changed,
     details,
   );
 }
 
-const changed = "write conflict: the key was modified by another client";
+const changed = "write conflict: the key was modified after it was read";
+
+/** Returns the key's mod revision if it has been written since `revision`, and is now as the put would leave it. */
+export async function findPutRevision(
+  client: Client,
+  { key, value, revision, leaseId }: GuardedPut,
+  signal: AbortSignal,
+): Promise<number | undefined> {
+  const stored = await client.kv.get(bytesOf(key), { codec: bytesCodec, signal });
+  if (stored === undefined || stored.modRevision <= BigInt(revision)) return undefined;
+  const isSame = Buffer.compare(stored.value, value) === 0 && stored.leaseId === (leaseId ?? stored.leaseId);
+  return isSame ? Number(stored.modRevision) : undefined;
+}
 
 /**
  * Deletes a key if its mod revision equals `revision`.

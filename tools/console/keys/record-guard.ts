@@ -28,11 +28,14 @@ export async function readRecord(
 /** @throws {ApiError} `INVALID` if the key is a record, or would be one with `value`. */
 export async function refuseRecord(
   client: Client,
-  key: ByteString,
-  value: Uint8Array,
+  {
+    key,
+    value,
+    leaseId = 0n,
+  }: { readonly key: ByteString; readonly value: Uint8Array; readonly leaseId?: bigint | undefined },
   signal: AbortSignal,
 ): Promise<void> {
-  const written = { key: asBuffer(bytesOf(key)).toString(), value, leaseId: 0n };
+  const written = { key: asBuffer(bytesOf(key)).toString(), value, leaseId };
   const record = (await readRecord(client, key, signal)) ?? (await identifyRecord(client, written, { signal }));
   if (record === undefined) return;
   const { description, remedy } = ownerOf(record);

@@ -1,5 +1,4 @@
-// A live view of the service catalog, plus history that the store does not record: the time of each change and recently
-// removed instances.
+// A live view of the service catalog, with the time of each change and the recently removed instances.
 
 import type { Clock } from "../../../lib/time/clock.ts";
 import {
@@ -10,37 +9,16 @@ import {
   inspectLeasedInstances,
   type LeasedInstance,
   Registry,
-  type ServiceInstance,
 } from "../../../recipes/for-tools.ts";
 import { isDenied } from "../../../sdk/for-recipes.ts";
 import type { Client } from "../../../sdk/index.ts";
 import { toApiError } from "../http/api-error.ts";
-import type { Departure } from "../shared/services.ts";
 import { ChangeSet } from "./change-set.ts";
+import { DepartureLog, type LoggedDeparture } from "./departure-log.ts";
 import { type PooledView, ViewPool } from "./view-pool.ts";
 
-/** An instance whose removal the console observed. */
-export interface SeenDeparture {
-  readonly instance: ServiceInstance;
-  readonly how: Departure["how"];
-  /** Monotonic time on the console's clock. */
-  readonly atMs: number;
-  readonly revision: bigint;
-}
-
-/** The instances of a service after a change. */
-interface Seen {
-  readonly instances: readonly ServiceInstance[];
-  /** The instances that share an ID have one place, which is what the catalog reports as vanished. */
-  readonly placesById: ReadonlyMap<string, string>;
-}
-
-/** Tells a process from its successor at the same address. */
-export const identityOf = ({ key, registrationId, leaseId }: ServiceInstance): string =>
-  registrationId ?? `${leaseId} ${key}`;
-
-export const maxDepartures = 50;
-const maxTotalDepartures = 5_000;
+/** The most services whose time of change is kept. */
+const maxChangeTimes = 5_000;
 /** How long the result of `inspect` is cached and shared between requests. */
 const freshMs = 1_000;
 const requestTimeoutMs = 5_000;
@@ -54,29 +32,26 @@ export class ServiceView implements PooledView {
   readonly #registry: Registry;
   readonly #clock: Clock;
   readonly #listeners = new Set<ChangeSet>();
-  readonly #before = new Map<string, Seen>();
   readonly #changedAtMs = new Map<string, number>();
-  /** Ordered by the time of each service's latest departure, oldest first. */
-  readonly #departures = new Map<string, SeenDeparture[]>();
-  #totalDepartures = 0;
+  readonly #departures: DepartureLog;
   readonly #inspections = new Map<
     string,
     { readonly atMs: number; readonly result: Promise<readonly LeasedInstance[]> }
   >();
 
-  private constructor(registry: Registry, catalog: Catalog, clock: Clock) {
+  private constructor(registry: Registry, catalog: Catalog, prefix: string, clock: Clock) {
     this.#registry = registry;
     this.catalog = catalog;
     this.#clock = clock;
     this.sinceMs = clock.nowMs();
-    for (const name of catalog.services) this.#before.set(name, this.#see(name));
+    this.#departures = new DepartureLog(registry.client, prefix, (services) => this.#notify(services));
     catalog.on("change", (change) => this.#onChange(change));
   }
 
   static async start(client: Client, prefix: string, clock: Clock): Promise<ServiceView> {
     const registry = new Registry(client);
     const catalog = await registry.openCatalog({ startsWith: prefix, includeParent: true, timeout: requestTimeoutMs });
-    return new ServiceView(registry, catalog, clock);
+    return new ServiceView(registry, catalog, prefix, clock);
   }
 
   /** Collects the names of changed services until the result is disposed. */
@@ -86,13 +61,13 @@ export class ServiceView implements PooledView {
     return Object.assign(changes, { [Symbol.dispose]: () => void this.#listeners.delete(changes) });
   }
 
-  /** The sorted names of the services that have instances, or whose last instance the view saw leave. */
+  /** The sorted names of the services that have instances, or have had one in the recent history. */
   get services(): readonly string[] {
-    return [...new Set([...this.#before.keys(), ...this.#departures.keys()])].sort();
+    return [...new Set([...this.catalog.services, ...this.#departures.byService.keys()])].sort();
   }
 
   has(service: string): boolean {
-    return this.#before.has(service) || this.#departures.has(service);
+    return this.catalog.mergedInstances(service).length > 0 || this.#departures.byService.has(service);
   }
 
   /** Returns when the service last changed, or `undefined` if no change was observed. */
@@ -101,8 +76,8 @@ export class ServiceView implements PooledView {
   }
 
   /** Returns the removed instances of a service, most recent first. */
-  departures(service: string): readonly SeenDeparture[] {
-    return this.#departures.get(service) ?? [];
+  departures(service: string): readonly LoggedDeparture[] {
+    return this.#departures.byService.get(service) ?? [];
   }
 
   /** Returns every instance of a service with its lease. */
@@ -119,8 +94,12 @@ export class ServiceView implements PooledView {
   }
 
   /** Drains or resumes an instance. */
-  async request(action: "drain" | "resume", instance: InstanceRef): Promise<InstanceRequestResult> {
-    const result = await this.#registry[action](instance);
+  async request(
+    action: "drain" | "resume",
+    instance: InstanceRef,
+    signal: AbortSignal,
+  ): Promise<InstanceRequestResult> {
+    const result = await this.#registry[action](instance, { signal });
     this.#inspections.delete(instance.service);
     this.#notify([instance.service]);
     return result;
@@ -136,6 +115,7 @@ export class ServiceView implements PooledView {
         { resync: "error", signal: AbortSignal.timeout(timeoutMs) },
       );
       await watch.ready;
+      this.#departures.recover();
     } catch (error) {
       // While the cluster is unavailable, serve the last known state to the client that loaded it.
       if (toApiError(error)?.code !== "UNAVAILABLE") throw error;
@@ -143,6 +123,7 @@ export class ServiceView implements PooledView {
   }
 
   async close(): Promise<void> {
+    this.#departures.close();
     await this.catalog.close();
   }
 
@@ -151,78 +132,19 @@ export class ServiceView implements PooledView {
     for (const listener of this.#listeners) listener.add(names);
   }
 
-  #see(service: string): Seen {
-    const placesById = new Map(this.catalog.mergedInstances(service).map(({ id, key }) => [id, key]));
-    return { instances: this.catalog.instances(service), placesById };
-  }
-
   #onChange({ services, deltas }: CatalogChange): void {
-    const atMs = this.#clock.nowMs();
-    for (const [name, { vanished, revision }] of deltas) {
+    for (const name of deltas.keys()) {
       this.#inspections.delete(name);
-      const [before, after] = [this.#before.get(name), this.#see(name)];
-      if (after.instances.length === 0) this.#before.delete(name);
-      else this.#before.set(name, after);
       this.#changedAtMs.delete(name);
-      this.#changedAtMs.set(name, atMs);
-      const left = before === undefined ? [] : findDepartures(before, after, vanished);
-      this.#record(
-        name,
-        left.map((departure) => ({ ...departure, atMs, revision })),
-        after,
-      );
+      this.#changedAtMs.set(name, this.#clock.nowMs());
     }
-    this.#notify([...services, ...this.#evict()]);
-  }
-
-  #record(service: string, left: readonly SeenDeparture[], after: Seen): void {
-    const earlier = this.departures(service);
-    if (left.length + earlier.length === 0) return;
-    // A drain, a resumption or a failed check removes one key before it writes another. That instance has not left.
-    const present = new Set(after.instances.map(identityOf));
-    const kept = earlier.filter(({ instance, how }) => how === "vanished" || !present.has(identityOf(instance)));
-    const all = [...left, ...kept].slice(0, maxDepartures);
-    if (left.length > 0 || all.length === 0) this.#departures.delete(service);
-    if (all.length > 0) this.#departures.set(service, all);
-    this.#totalDepartures += all.length - earlier.length;
-  }
-
-  /** Evicts the oldest history, so that service churn does not grow memory without bound. Returns the affected services. */
-  #evict(): readonly string[] {
-    const evicted: string[] = [];
-    for (const [service, departures] of this.#departures) {
-      if (this.#totalDepartures <= maxTotalDepartures) break;
-      this.#departures.delete(service);
-      this.#totalDepartures -= departures.length;
-      evicted.push(service);
-    }
+    // Service churn must not grow memory without bound.
     for (const name of this.#changedAtMs.keys()) {
-      if (this.#changedAtMs.size <= this.#before.size + maxTotalDepartures) break;
-      if (!this.#before.has(name)) this.#changedAtMs.delete(name);
+      if (this.#changedAtMs.size <= maxChangeTimes) break;
+      this.#changedAtMs.delete(name);
     }
-    return evicted;
+    this.#notify(services);
   }
-}
-
-/**
- * The catalog tells an orderly removal from an expiry only for an address that loses its one routed instance. The key of a
- * drained or unhealthy instance is deleted in the same way by a shutdown and by the expiry of its lease.
- */
-function findDepartures(
-  before: Seen,
-  after: Seen,
-  vanished: ReadonlySet<string>,
-): Pick<SeenDeparture, "instance" | "how">[] {
-  const present = new Set(after.instances.map(identityOf));
-  const byId = Map.groupBy(before.instances, ({ id }) => id);
-  return before.instances
-    .filter((instance) => !present.has(identityOf(instance)))
-    .map((instance) => {
-      const { id, state } = instance;
-      const isAlone = byId.get(id)!.length === 1 && !after.placesById.has(id);
-      if (state !== "listed" || !isAlone) return { instance, how: "unknown" };
-      return { instance, how: vanished.has(before.placesById.get(id)!) ? "vanished" : "deregistered" };
-    });
 }
 
 const views = new ViewPool((client, prefix, clock) => ServiceView.start(client, prefix, clock));

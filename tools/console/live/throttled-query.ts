@@ -2,16 +2,18 @@
 // duration, which bounds the load that the console puts on the cluster.
 import type { Clock } from "../../../lib/time/clock.ts";
 
-const freshMs = 1_500;
 const cacheFactor = 10;
 
 export class ThrottledQuery<T> {
   readonly #clock: Clock;
   readonly #work: () => Promise<T>;
+  readonly #freshMs: number;
   #last: { readonly result: Promise<T>; freshUntilMs: number } | undefined;
   #lastTookMs: number | undefined;
 
-  constructor(clock: Clock, work: () => Promise<T>) {
+  /** @param freshMs The shortest time for which a result is cached. */
+  constructor(clock: Clock, work: () => Promise<T>, freshMs = 1_500) {
+    this.#freshMs = freshMs;
     this.#clock = clock;
     this.#work = work;
   }
@@ -27,7 +29,7 @@ export class ThrottledQuery<T> {
         const nowMs = this.#clock.nowMs();
         const tookMs = nowMs - startMs;
         // One slow query may have waited for an election. Only two in a row are expensive.
-        last.freshUntilMs = nowMs + Math.max(freshMs, cacheFactor * Math.min(tookMs, this.#lastTookMs ?? tookMs));
+        last.freshUntilMs = nowMs + Math.max(this.#freshMs, cacheFactor * Math.min(tookMs, this.#lastTookMs ?? tookMs));
         this.#lastTookMs = tookMs;
       },
       () => {

@@ -3,6 +3,7 @@
 import { mapConcurrently } from "../../../lib/async/map-concurrently.ts";
 import { type ByteString, byteStringFrom, endOfPrefix } from "../../../lib/bytes/byte-string.ts";
 import type { Client, RolePermission } from "../../../sdk/index.ts";
+import { ignoreCodes } from "../../diagnostics/client-errors.ts";
 import { toApiError } from "../http/api-error.ts";
 import { named } from "../keys/key-id.ts";
 import type { Permission, RbacState, Role, User } from "../shared/rbac.ts";
@@ -18,16 +19,22 @@ export async function readRbacState(client: Client, user: string | undefined, si
     return {
       isAuthEnabled: (await client.auth.status({ signal })).isEnabled,
       canManage: true,
-      users: await mapConcurrently(users.slice(0, maxListed), concurrency, (name) => readUser(client, name, signal)),
-      roles: await mapConcurrently(roles.slice(0, maxListed), concurrency, (name) => readRole(client, name, signal)),
+      users: await readEach(users.slice(0, maxListed), (name) => readUser(client, name, signal)),
+      roles: await readEach(roles.slice(0, maxListed), (name) => readRole(client, name, signal)),
       isTruncated: users.length > maxListed || roles.length > maxListed,
     };
   } catch (error) {
     if (user === undefined || toApiError(error)?.code !== "FORBIDDEN") throw error;
     const own = await readUser(client, user, signal);
-    const roles = await mapConcurrently(own.roles, concurrency, (name) => readRole(client, name, signal));
+    const roles = await readEach(own.roles, (name) => readRole(client, name, signal));
     return { isAuthEnabled: true, canManage: false, users: [own], roles, isTruncated: false };
   }
+}
+
+/** Omits what has been deleted since it was listed. */
+async function readEach<T>(names: readonly string[], read: (name: string) => Promise<T>): Promise<readonly T[]> {
+  const found = await mapConcurrently(names, concurrency, (name) => read(name).catch(ignoreCodes("NOT_FOUND")));
+  return found.filter((one) => one !== undefined);
 }
 
 async function readUser(client: Client, name: string, signal: AbortSignal): Promise<User> {

@@ -90,6 +90,8 @@ export interface PreviewRequest {
   readonly baseVersion: number;
   /** Paths to store unencrypted, although they are or look like known secrets. */
   readonly plainText?: readonly string[] | undefined;
+  /** Whether the configuration is new. The request fails if its name is taken. */
+  readonly create: boolean;
 }
 
 export type CanaryRequest =
@@ -98,8 +100,8 @@ export type CanaryRequest =
   | { readonly percent: number };
 
 export interface PublishRequest extends PreviewRequest {
-  /** Whether a configuration that does not exist is created. */
-  readonly create: boolean;
+  /** The newest version at the preview, in any state. Only a later one can be the result of this request. */
+  readonly latestVersion: number;
   /** The user has accepted the `sharedPrefix` of the preview. */
   readonly mayShareWithPlainKeys: boolean;
   readonly message: string;

@@ -73,6 +73,8 @@ export interface PutRequest {
   readonly name?: string;
   readonly value: Pick<StoredValue, "text" | "encoding">;
   readonly revision: number;
+  /** The lease to attach the key to, in hex. Default: the key keeps its lease. */
+  readonly leaseId?: string | undefined;
 }
 
 export interface PutResponse extends NamedKey {

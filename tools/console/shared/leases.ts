@@ -1,8 +1,8 @@
 // Response types of the leases API. Lease IDs are in hex, as etcdctl prints them.
 
 export interface LeasePage {
-  /** Total number of leases; `found` is the number that match the search. */
-  readonly total: number;
+  /** Total number of leases, unless the user may not list them. `found` is the number that match the search. */
+  readonly total?: number | undefined;
   readonly found: number;
   /** Zero-based. */
   readonly page: number;

@@ -12,6 +12,8 @@ export interface Overview {
   readonly watchedMs: number;
   /** Results of the health checks, most severe first. */
   readonly findings: readonly TranslatedFinding[];
+  /** False while the checks of queues, jobs, shards and services are pending, or if they could not read all of them. */
+  readonly areWorkloadsChecked: boolean;
   readonly members: readonly OverviewMember[];
   /** Newest first. */
   readonly leaderChanges: readonly LeaderChange[];

@@ -51,3 +51,16 @@ export type RbacRequest =
   /** Creates the `root` user with this password and enables auth. */
   | { readonly do: "enable-auth"; readonly password: string }
   | { readonly do: "disable-auth" };
+
+/** A request, with the {@link subjectOf} it that the user saw. It fails if that has changed. */
+export type GuardedRbacRequest = RbacRequest & { readonly seen?: string | undefined };
+
+/** Describes what the effect of a request depends on: the permissions of its role, and the users whom it affects. */
+export function subjectOf({ users, roles }: RbacState, request: RbacRequest): string {
+  if ("role" in request) {
+    const permissions = roles.find(({ name }) => name === request.role)?.permissions ?? null;
+    const affected = users.filter((user) => !("user" in request) && user.roles.includes(request.role));
+    return JSON.stringify([permissions, affected.map(({ name }) => name)]);
+  }
+  return JSON.stringify("user" in request && users.some(({ name }) => name === request.user));
+}

@@ -7,7 +7,7 @@ export interface Share {
   readonly count: number;
 }
 
-/** A service that has instances, or whose last instance the console saw leave. */
+/** A service that has instances, or has had one in the recent history. */
 export interface ServiceRow {
   readonly name: string;
   /** Instances that receive traffic. Processes that share an address count as one. */
@@ -24,9 +24,8 @@ export interface ServiceRow {
   readonly unchangedMs: number;
   /**
    * How `unchangedMs` was determined:
-   * - `seen`: the console observed the change.
-   * - `registered`: from the newest instance's registration time. Removals before the console started watching are
-   *   unknown.
+   * - `seen`: the console observed the change, or the history has its time.
+   * - `registered`: from the newest instance's registration time. The history has no later removal with a time.
    * - `watched`: nothing has changed since the console started watching.
    */
   readonly changeSource: "seen" | "registered" | "watched";
@@ -98,8 +97,8 @@ export interface InstanceRow {
   readonly revision: string;
 }
 
-/** Identifies the instance to drain or resume. */
-export type InstanceRequest = Pick<InstanceRow, "key" | "address" | "instanceId">;
+/** Identifies the instance to drain or resume, as the user saw it. */
+export type InstanceRequest = Pick<InstanceRow, "key" | "address" | "instanceId" | "revision">;
 
 export interface DrainResponse {
   /**
@@ -115,17 +114,17 @@ export interface DrainResponse {
 /** An instance that was removed from its service. */
 export interface Departure {
   readonly address: string;
-  readonly id: string;
   readonly version?: string | undefined;
   readonly zone?: string | undefined;
   /**
    * - `deregistered`: the instance was marked as leaving, by its own shutdown or by a drain.
    * - `vanished`: the lease expired or the key was deleted.
-   * - `unknown`: it received no traffic, or shared its address, so the two look the same.
+   * - `replaced`: another registration overwrote its key.
+   * - `unknown`: it received no traffic, so a crash and a shutdown look the same.
    */
-  readonly how: "deregistered" | "vanished" | "unknown";
-  /** Time since removal. */
-  readonly goneMs: number;
+  readonly how: "deregistered" | "vanished" | "replaced" | "unknown";
+  /** Time since removal. Absent if the console did not see it and the store does not record times. */
+  readonly goneMs?: number | undefined;
   readonly revision: string;
 }
 
@@ -141,8 +140,6 @@ export interface ServiceUpdate {
   readonly departures: readonly Departure[];
   /** True if `departures` has reached its limit. */
   readonly hasEarlierDepartures: boolean;
-  /** How long the console has been watching the service. */
-  readonly watchedMs: number;
   readonly staleMs: number;
 }
 

@@ -15,3 +15,11 @@ export interface SessionState {
 export interface ErrorResponse {
   readonly error: { readonly code: string; readonly message: string; readonly details?: unknown };
 }
+
+/**
+ * Why a write is sent:
+ * - `first`: the user has asked for it.
+ * - `check`: its outcome is unknown, and the page is finding it out.
+ * - `again`: its outcome has stayed unknown, and the user has asked for it again.
+ */
+export type Attempt = "first" | "check" | "again";

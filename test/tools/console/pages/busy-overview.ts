@@ -26,6 +26,7 @@ export function overviewAt(refresh: number): Overview {
   return {
     clusterId: "c1",
     ageMs: 10,
+    areWorkloadsChecked: true,
     watchedMs: refresh * pollIntervalMs,
     findings:
       refresh % 2 === 0 ? [] : [{ code: "x", level: "warning", text: `Refresh ${refresh}`, advice: "type this" }],

@@ -63,7 +63,7 @@ test("resolves an edit conflict and restores an earlier version", async () => {
   await client.kv.put("limits", '{"burst":900,"rate":5}');
   await page.getByRole("button", { name: "Review changes" }).click();
   await page.getByRole("button", { name: "Save" }).click();
-  await page.getByText("Another client modified this key while").waitFor();
+  await page.getByText("This key was modified while").waitFor();
   await page.getByText('"rate": 5').waitFor();
   await expectAccessible(page);
   ignoreStatus(errors, 409);
@@ -105,7 +105,7 @@ test("does not delete a key that was modified while the confirmation dialog was 
   await page.getByRole("dialog").getByRole("button", { name: "Delete" }).click();
   await answered;
   assert.equal((await client.kv.get("limits"))?.value, "needed again");
-  await page.getByText("The key was modified by another client").waitFor();
+  await page.getByText("The key was modified after you opened").waitFor();
   ignoreStatus(errors, 409);
 });
 

@@ -2,8 +2,7 @@
 // error, while requests fail or hang.
 import { signal } from "@preact/signals";
 import { useEffect, useRef, useState } from "preact/hooks";
-import { backoffMs } from "../../../../lib/time/backoff.ts";
-import { get, lines, loginCount, RequestError, type RequestOptions, toRequestError } from "./api.ts";
+import { get, lines, loginCount, RequestError, type RequestOptions, reconnectDelay, toRequestError } from "./api.ts";
 import { texts } from "./language.ts";
 
 export interface Loaded<T> {
@@ -19,7 +18,10 @@ export interface Loaded<T> {
 export interface LoadOptions {
   /** The shortest pause between two requests. Default: 5 s. */
   readonly intervalMs?: number;
-  /** The response cannot change, or the caller reloads it when it does. Only a failed request is repeated. */
+  /**
+   * The caller reloads the response when it changes, and polls something that needs the same permission. Only a failed
+   * request is repeated.
+   */
   readonly isFixed?: boolean;
 }
 
@@ -36,6 +38,9 @@ const maxPauseMs = 30_000;
 
 /** Incremented to reload everything on the page. */
 export const refreshCount = signal(0);
+
+/** A permission has been revoked, so nothing that was read with it may stay on the page, even if it is fixed. */
+const reloadAfterDenial = (): void => void (refreshCount.value += 1);
 
 /** Polls `path` while the tab is visible. An `undefined` path fetches nothing. Changing it discards the previous value. */
 export const useLoaded = <T>(path: string | undefined, options: LoadOptions = {}): Loaded<T> =>
@@ -58,6 +63,7 @@ export function usePolled<T>(
     const { signal } = controller;
     let timer: number | undefined;
     let lastTookMs = 0;
+    let wasAllowed = false;
     const markSlow = (): void => setState((old) => (old.id === id ? { error: slowError(), ...old } : old));
     /** Returns the pause before the next attempt. */
     const attempt = async (isBackground: boolean): Promise<number | undefined> => {
@@ -65,6 +71,7 @@ export function usePolled<T>(
       try {
         const value = await read({ signal, isBackground });
         if (!signal.aborted) setState({ id, value, loadedAtMs: Date.now() });
+        wasAllowed = true;
         const tookMs = performance.now() - startMs;
         // One slow request may have waited for an election. Only two in a row are expensive.
         const costMs = Math.min(tookMs, lastTookMs);
@@ -76,6 +83,7 @@ export function usePolled<T>(
         const isDenied = error.code === "FORBIDDEN";
         if (!signal.aborted)
           setState((old) => ({ ...(old.id === id && !isDenied ? old : { loadedAtMs: 0 }), id, error }));
+        if (isDenied && wasAllowed && !signal.aborted) reloadAfterDenial();
         if (isFixed && error.code === "NOT_FOUND") return undefined;
         return isDenied ? maxPauseMs : intervalMs;
       }
@@ -117,10 +125,6 @@ document.addEventListener("visibilitychange", () => {
  */
 export const whileVisible = (path: string): string | undefined => (isHidden.value ? undefined : path);
 
-/** Waits before reconnect attempt number `attempt`, counted from 1. */
-export const reconnectDelay = (attempt: number): Promise<void> =>
-  new Promise((resolve) => window.setTimeout(resolve, backoffMs({ initialMs: 1_000, maxMs: 10_000 }, attempt)));
-
 export interface StreamOptions<T> {
   /** The longest time between two messages, if the server keeps to one. A connection that stays silent is replaced. */
   readonly intervalMs?: number;
@@ -155,6 +159,7 @@ export function useStream<T>(path: string | undefined, options: StreamOptions<T>
     }, 1_000);
     const subscribe = async (): Promise<void> => {
       let attempt = 0;
+      let wasAllowed = false;
       while (isActive) {
         connection = new AbortController();
         const { signal } = connection;
@@ -165,6 +170,7 @@ export function useStream<T>(path: string | undefined, options: StreamOptions<T>
             if (isFirst) current.current.onStart?.();
             isFirst = false;
             attempt = 0;
+            wasAllowed = true;
             heardAtMs = Date.now();
             setError(undefined);
             current.current.onMessage(line);
@@ -172,7 +178,11 @@ export function useStream<T>(path: string | undefined, options: StreamOptions<T>
         } catch (reason) {
           if (!isActive) return;
           const failure = toRequestError(signal.aborted ? signal.reason : reason);
-          if (failure.code === "FORBIDDEN") current.current.onDenied();
+          if (failure.code === "FORBIDDEN") {
+            current.current.onDenied();
+            if (wasAllowed) reloadAfterDenial();
+            wasAllowed = false;
+          }
           setError(failure);
         }
         await reconnectDelay(++attempt);

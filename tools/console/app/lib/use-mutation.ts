@@ -1,14 +1,14 @@
 // Hook that sends a write request and tracks its pending and error state.
 import { signal } from "@preact/signals";
 import { useEffect, useState } from "preact/hooks";
-import { post, type RequestError, toRequestError } from "./api.ts";
+import { post, type RequestError, toRequestError, type WriteOptions } from "./api.ts";
 
 export interface Mutation {
   readonly isBusy: boolean;
   /** Error of the last request, if it failed. */
   readonly error: RequestError | undefined;
   /** Resolves to true if the request succeeded. */
-  send(path: string, body: unknown): Promise<boolean>;
+  send(path: string, body: unknown, options?: Omit<WriteOptions, "signal">): Promise<boolean>;
   /** Like `send`, for work that is more than one request or needs the response. `signal` aborts on unmount. */
   run(work: (signal: AbortSignal) => Promise<unknown>): Promise<boolean>;
 }
@@ -37,5 +37,10 @@ export function useMutation(): Mutation {
       setBusy(false);
     }
   };
-  return { isBusy, error, run, send: (path, body) => run((signal) => post(path, body, { signal })) };
+  return {
+    isBusy,
+    error,
+    run,
+    send: (path, body, options) => run((signal) => post(path, body, { ...options, signal })),
+  };
 }

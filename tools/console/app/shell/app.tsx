@@ -1,12 +1,14 @@
 // The application shell: navigation, header controls and the login dialog.
 import type { JSX } from "preact";
 import { useEffect, useRef, useState } from "preact/hooks";
-import { loadSession, type RequestError, session, toRequestError } from "../lib/api.ts";
+import { loadSession, type RequestError, reconnectDelay, session, storeChanges, toRequestError } from "../lib/api.ts";
 import { texts } from "../lib/language.ts";
-import { reconnectDelay } from "../lib/load.ts";
 import { Link, path } from "../lib/router.tsx";
+import { openDialogs } from "../ui/dialog.tsx";
 import { EmptyState } from "../ui/empty-state.tsx";
+import { Notice } from "../ui/notice.tsx";
 import { Toasts } from "../ui/toasts.tsx";
+import { UnknownWrites } from "../ui/unknown-writes.tsx";
 import { FooterControls, HeaderControls, ReadOnlyHint } from "./header-controls.tsx";
 import { LoginDialog } from "./login-dialog.tsx";
 import { pages } from "./pages.ts";
@@ -21,6 +23,7 @@ const text = texts({
     unreachable: "The console is unreachable",
     noCluster: "The cluster is unreachable",
     unreachableHint: "Retrying automatically. If the console has stopped, restart it:",
+    storeChanged: "The store was restored or replaced. This page has been loaded again.",
   },
   zh: {
     skip: "跳到正文",
@@ -31,6 +34,7 @@ const text = texts({
     unreachable: "无法连接到控制台",
     noCluster: "无法连接到集群",
     unreachableHint: "页面会自动重试。如果控制台已停止，请重新启动：",
+    storeChanged: "存储已被恢复或替换，此页面已重新加载。",
   },
 });
 
@@ -100,6 +104,7 @@ export function App(): JSX.Element {
         class={state?.isLoginRequired ? "locked" : undefined}
       >
         <ReadOnlyHint />
+        <StoreNotice />
         {!isKnown ? (
           <Waiting error={error} />
         ) : state.isLoginRequired && state.user === undefined ? null : entry === undefined ? (
@@ -107,14 +112,21 @@ export function App(): JSX.Element {
             <Link to="/overview">{text().toOverview}</Link>
           </EmptyState>
         ) : (
-          <entry.page rest={rest.filter((part) => part !== "")} />
+          <entry.page key={storeChanges.value} rest={rest.filter((part) => part !== "")} />
         )}
       </main>
       <FooterControls />
       {state?.isLoginRequired && <LoginDialog />}
-      <Toasts />
+      <Toasts>{openDialogs.value === 0 && <UnknownWrites />}</Toasts>
     </div>
   );
+}
+
+/** Stays until the user goes to another page. */
+function StoreNotice(): JSX.Element | null {
+  const [acknowledged, setAcknowledged] = useState(storeChanges.value);
+  useEffect(() => setAcknowledged(storeChanges.peek()), [path.value]);
+  return storeChanges.value > acknowledged ? <Notice level="warning">{text().storeChanged}</Notice> : null;
 }
 
 function Waiting({ error }: { readonly error: RequestError | undefined }): JSX.Element | null {

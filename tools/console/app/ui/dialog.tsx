@@ -1,7 +1,10 @@
+import { signal } from "@preact/signals";
 import type { ComponentChildren, JSX } from "preact";
 import { useEffect, useId, useRef, useState } from "preact/hooks";
 import { texts } from "../lib/language.ts";
+import { unknownWrites } from "../lib/unknown-writes.ts";
 import { pendingMutations } from "../lib/use-mutation.ts";
+import { UnknownWrites } from "./unknown-writes.tsx";
 
 const text = texts({
   en: {
@@ -17,6 +20,9 @@ const text = texts({
     kept: "如需放弃已输入的内容，请点击 × 关闭对话框。",
   },
 });
+
+/** A modal dialog covers the notices of the shell. */
+export const openDialogs = signal(0);
 
 export interface DialogProps {
   readonly title: string;
@@ -54,7 +60,9 @@ export function Dialog({ title, onClose, isWide = false, children }: DialogProps
     const show = (): void => current?.showModal();
     show();
     current?.addEventListener("close", show);
+    openDialogs.value += 1;
     return () => {
+      openDialogs.value -= 1;
       current?.removeEventListener("close", show);
       current?.close();
     };
@@ -95,7 +103,8 @@ export function Dialog({ title, onClose, isWide = false, children }: DialogProps
       >
         {children}
       </fieldset>
-      {(isBusy || isKept) && (
+      <UnknownWrites />
+      {unknownWrites.value.size === 0 && (isBusy || isKept) && (
         <p class="quiet loading" role="status">
           {isBusy ? text().waiting : text().kept}
         </p>

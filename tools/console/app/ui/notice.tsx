@@ -1,4 +1,5 @@
 import type { ComponentChildren, JSX } from "preact";
+import { useEffect, useRef } from "preact/hooks";
 import type { RequestError } from "../lib/api.ts";
 import { texts } from "../lib/language.ts";
 import { duration, now } from "../lib/time.ts";
@@ -12,8 +13,13 @@ export interface NoticeProps {
 
 /** A status banner. The `problem` level is an ARIA alert, which screen readers announce immediately. */
 export function Notice({ level, children }: NoticeProps): JSX.Element {
+  const notice = useRef<HTMLDivElement>(null);
+  useEffect(() => {
+    // The result of a click in a long dialog may lie beyond its edge.
+    if (level === "problem" && notice.current?.closest("dialog")) notice.current.scrollIntoView({ block: "nearest" });
+  }, [level]);
   return (
-    <div class={`notice ${level}`} role={level === "problem" ? "alert" : "status"}>
+    <div ref={notice} class={`notice ${level}`} role={level === "problem" ? "alert" : "status"}>
       {children}
     </div>
   );

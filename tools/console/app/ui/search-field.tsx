@@ -20,6 +20,9 @@ export function SearchField({ label, value, onSearch }: SearchFieldProps): JSX.E
   );
 }
 
+/** The command line pads a lease ID to 16 digits. */
+const withoutPadding = (word: string): string => (/^[\da-f]{16}$/.test(word) ? word.replace(/^0+(?=.)/, "") : word);
+
 /** Returns a case-insensitive predicate that matches strings containing every word of `search`. */
 export function matcherOf(search: string): (about: string) => boolean {
   const words = search
@@ -28,6 +31,6 @@ export function matcherOf(search: string): (about: string) => boolean {
     .filter((word) => word !== "");
   return (about) => {
     const text = about.toLowerCase();
-    return words.every((word) => text.includes(word));
+    return words.every((word) => text.includes(word) || text.includes(withoutPadding(word)));
   };
 }

@@ -1,6 +1,6 @@
 // Toast notifications that dismiss themselves.
 import { signal } from "@preact/signals";
-import type { JSX } from "preact";
+import type { ComponentChildren, JSX } from "preact";
 import { onUserGone } from "../lib/api.ts";
 
 const toasts = signal<readonly { readonly id: number; readonly text: string }[]>([]);
@@ -19,12 +19,14 @@ export function toast(text: string): void {
   }, shownMs);
 }
 
-export function Toasts(): JSX.Element {
+/** `children` are notices that stay. */
+export function Toasts({ children }: { readonly children: ComponentChildren }): JSX.Element {
   return (
     <div class="toasts" role="status">
       {toasts.value.map(({ id, text }) => (
         <p key={id}>{text}</p>
       ))}
+      {children}
     </div>
   );
 }

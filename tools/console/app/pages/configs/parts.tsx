@@ -39,12 +39,15 @@ const maxValueLength = 2_000;
 export const configApi = (route: string, query: { readonly [name: string]: string | number }): string =>
   `/configs/${route}?${new URLSearchParams(Object.entries(query).map(([name, value]) => [name, String(value)]))}`;
 
-/** Loads the values of a release. Version 0 means no release, and loads nothing. */
+/**
+ * Loads the values of a release. Version 0 means no release, and loads nothing. They are polled, because a configuration
+ * that is deleted and created again reuses its versions.
+ */
 export const useValues = (name: string, version: number): Loaded<ReleaseValues> =>
-  useLoaded(version === 0 ? undefined : configApi("values", { name, version }), { isFixed: true });
+  useLoaded(version === 0 ? undefined : configApi("values", { name, version }));
 
 export function VersionDiff(query: { readonly name: string; readonly from: number; readonly to: number }): JSX.Element {
-  const { value, error } = useLoaded<ConfigDiff>(configApi("diff", query), { isFixed: true });
+  const { value, error } = useLoaded<ConfigDiff>(configApi("diff", query));
   return value === undefined ? <Progress error={error} loadedAtMs={0} /> : <Differences diff={value} />;
 }
 

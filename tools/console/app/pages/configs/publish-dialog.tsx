@@ -9,7 +9,7 @@ import type {
   PublishRequest,
   SharedPrefix,
 } from "../../../shared/configs.ts";
-import { get, post } from "../../lib/api.ts";
+import { get, postQuery } from "../../lib/api.ts";
 import { texts } from "../../lib/language.ts";
 import { useMutation } from "../../lib/use-mutation.ts";
 import { Choice } from "../../ui/choice.tsx";
@@ -115,7 +115,7 @@ export function PublishDialog({ name: fixedName, baseVersion, onClose, onPublish
   const base = useValues(name, baseVersion);
   const [edited, setEdited] = useState<string>();
   const [plainText, setPlainText] = useState("");
-  const [reviewed, setReviewed] = useState<{ readonly request: PreviewRequest; readonly diff: Preview }>();
+  const [reviewed, setReviewed] = useState<Pick<ReviewProps, "request" | "diff" | "latestVersion">>();
   const [delivery, setDelivery] = useState(toAll);
   const { error, run } = useMutation();
   const values = edited ?? (baseVersion === 0 ? "" : base.value?.text);
@@ -124,14 +124,16 @@ export function PublishDialog({ name: fixedName, baseVersion, onClose, onPublish
     event.preventDefault();
     await run(async (signal) => {
       // The rollback of a rejected attempt is a new stable version, and so is the release of a colleague.
-      const { stable } = await get<ConfigDetail>(configApi("detail", { name }), { signal });
+      const { stable, history } = await get<ConfigDetail>(configApi("detail", { name }), { signal });
       const request: PreviewRequest = {
         name,
         text: values ?? "",
-        baseVersion: stable?.version ?? 0,
+        create: fixedName === undefined,
+        baseVersion: fixedName === undefined ? 0 : (stable?.version ?? 0),
         plainText: splitList(plainText),
       };
-      setReviewed({ request, diff: await post<Preview>("/configs/preview", request, { signal }) });
+      const diff = await postQuery<Preview>("/configs/preview", request, { signal });
+      setReviewed({ request, diff, latestVersion: history[0]?.version ?? 0 });
     });
   };
   return (
@@ -141,7 +143,6 @@ export function PublishDialog({ name: fixedName, baseVersion, onClose, onPublish
       ) : reviewed !== undefined ? (
         <Review
           {...reviewed}
-          create={fixedName === undefined}
           isRebased={reviewed.request.baseVersion !== baseVersion}
           delivery={delivery}
           onDelivery={setDelivery}
@@ -209,7 +210,7 @@ function SharedPrefixWarning({ shared: { prefix, key } }: { readonly shared: Sha
 interface ReviewProps {
   readonly request: PreviewRequest;
   readonly diff: Preview;
-  readonly create: boolean;
+  readonly latestVersion: number;
   /** Whether the stable version has changed since the dialog opened. */
   readonly isRebased: boolean;
   readonly delivery: Delivery;
@@ -219,7 +220,7 @@ interface ReviewProps {
 }
 
 function Review(props: ReviewProps): JSX.Element {
-  const { request, diff, create, isRebased, delivery, onDelivery, onBack, onPublished } = props;
+  const { request, diff, latestVersion, isRebased, delivery, onDelivery, onBack, onPublished } = props;
   const { message, audience, selectors } = delivery;
   const { isBusy, error, send } = useMutation();
   const canPublish = diff.issues.length === 0 && diff.differences.length > 0;
@@ -228,7 +229,13 @@ function Review(props: ReviewProps): JSX.Element {
     event.preventDefault();
     // The form cannot be submitted without the confirmation.
     const mayShareWithPlainKeys = diff.sharedPrefix !== undefined;
-    const body: PublishRequest = { ...request, create, mayShareWithPlainKeys, message, canary: toCanary(delivery) };
+    const body: PublishRequest = {
+      ...request,
+      latestVersion,
+      mayShareWithPlainKeys,
+      message,
+      canary: toCanary(delivery),
+    };
     if (!(await send("/configs/publish", body))) return;
     toast(t.done);
     onPublished(request.name);
@@ -236,7 +243,7 @@ function Review(props: ReviewProps): JSX.Element {
   const change = (changes: Partial<Delivery>): void => onDelivery({ ...delivery, ...changes });
   return (
     <form class="stack" onSubmit={(event) => void publish(event)}>
-      {create && <p class="key-in-full">{request.name}</p>}
+      {request.create && <p class="key-in-full">{request.name}</p>}
       {isRebased && <Notice level="warning">{t.rebased(request.baseVersion)}</Notice>}
       {diff.sharedPrefix !== undefined && <SharedPrefixWarning shared={diff.sharedPrefix} />}
       <Issues diff={diff} />

@@ -1,7 +1,7 @@
 // Unsaved edits. A draft survives navigation within the console, but not a change of user or a page reload: cluster
 // data is never written to browser storage.
 import type { KeyId, StoredKey, StoredValue } from "../../../shared/keys.ts";
-import { onUserGone } from "../../lib/api.ts";
+import { onUserGone, storeChanges } from "../../lib/api.ts";
 
 export interface Draft {
   text: string;
@@ -14,6 +14,11 @@ export interface Draft {
 export const drafts = new Map<KeyId, Draft>();
 
 onUserGone(() => drafts.clear());
+
+// The same revision may hold another value now. No key has this one, so saving shows the current value first.
+storeChanges.subscribe(() => {
+  for (const draft of drafts.values()) draft.base = { ...draft.base, modRevision: Number.MAX_SAFE_INTEGER };
+});
 
 window.addEventListener("beforeunload", (event) => {
   if (drafts.size > 0) event.preventDefault();

@@ -36,6 +36,7 @@ const text = texts({
     stop: "Stop",
     close: "Close",
     done: (written: number) => (written === 1 ? "Wrote 1 key." : `Wrote ${count(written)} keys.`),
+    uncounted: "A response was lost, so some keys that were written may be counted as unchanged.",
     interrupted: (written: string) =>
       `The import did not finish. Confirmed writes: ${written}; more keys may have been written. ` +
       "Import the file again to resume; keys that were already written are skipped.",
@@ -69,6 +70,7 @@ const text = texts({
     stop: "停止",
     close: "关闭",
     done: (written: number) => `已写入 ${count(written)} 个键。`,
+    uncounted: "有响应丢失，部分已写入的键可能被计为未更改。",
     interrupted: (written: string) =>
       `导入未完成。已确认写入 ${written} 个键，实际写入的可能更多。重新导入即可继续：已写入的键会视为相同。`,
     refused: (cause: string) => `无法直接导入此文件：${cause}。`,
@@ -148,7 +150,8 @@ export function ImportDialog({ onClose }: { onClose(): void }): JSX.Element {
         )}
         {step === "finished" && (
           <Notice level={isWritten ? "good" : "warning"}>
-            {isWritten ? text().done(written) : text().interrupted(count(written))}
+            {isWritten ? text().done(written) : text().interrupted(count(written))}{" "}
+            {done.isUncounted && text().uncounted}
           </Notice>
         )}
         <div class="actions">

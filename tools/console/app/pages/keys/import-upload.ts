@@ -14,7 +14,7 @@ import {
   type RecordVerdict,
   type TransferFormat,
 } from "../../../shared/transfer.ts";
-import { post } from "../../lib/api.ts";
+import { post, postQuery } from "../../lib/api.ts";
 import { readChunks } from "../../lib/file-chunks.ts";
 import { texts } from "../../lib/language.ts";
 
@@ -33,6 +33,8 @@ export interface Report extends Omit<ImportResponse, "tallies">, RecordVerdict {
   /** Fraction of the file processed, from 0 to 1. */
   readonly progress: number;
   readonly error?: string | undefined;
+  /** A response was lost, so keys that were written count as unchanged. */
+  readonly isUncounted?: boolean;
 }
 
 export const blank: Report = {
@@ -68,16 +70,20 @@ interface Upload {
 
 async function sendChunks<Response extends ImportResponse>(
   { file, signal, show }: Upload,
-  path: string,
+  step: "preview" | "write",
   options: Options<ImportRequest>,
   onResponse?: (response: Response) => void,
 ): Promise<Report> {
   const format: TransferFormat = /\.ya?ml$/i.test(file.name) ? "yaml" : "jsonl";
   let report = blank;
   let firstLine = 1;
+  const onUnknown = (): void => void (report = { ...report, isUncounted: true });
   show(report);
   for await (const { text: part, progress } of readChunks(file, format === "yaml" ? "- " : "")) {
-    const response = await post<Response>(path, { format, text: part, firstLine, ...options }, { signal });
+    const request = { format, text: part, firstLine, ...options };
+    const response = await (step === "preview"
+      ? postQuery<Response>("/keys/import-preview", request, { signal })
+      : post<Response>("/keys/import", request, { signal, onUnknown }));
     onResponse?.(response);
     firstLine += part.split("\n").length - 1;
     report = sum(report, response, progress);
@@ -87,10 +93,9 @@ async function sendChunks<Response extends ImportResponse>(
 }
 
 async function previewFile(upload: Upload, options: Options<ImportRequest>): Promise<void> {
-  const path = "/keys/import-preview";
   const keys = new Set<string>();
   const tallies = new Map<string, RecordTally>();
-  const report = await sendChunks<ImportPreview>(upload, path, options, (response) => {
+  const report = await sendChunks<ImportPreview>(upload, "preview", options, (response) => {
     for (const key of response.keys) {
       if (keys.has(key)) throw new Error(text().twice(key.slice(0, 200)));
       keys.add(key);
@@ -101,7 +106,7 @@ async function previewFile(upload: Upload, options: Options<ImportRequest>): Pro
   const { recipes, refusals } = await judge([...tallies.values()], isPlainOnly, upload.signal);
   if (!isPlainOnly) return upload.show({ ...report, recipes, refusals });
   // Only now is it known which further keys are records.
-  if (recipes.length > 0) upload.show({ ...(await sendChunks(upload, path, { ...options, recipes })), recipes });
+  if (recipes.length > 0) upload.show({ ...(await sendChunks(upload, "preview", { ...options, recipes })), recipes });
 }
 
 async function judge(
@@ -112,7 +117,7 @@ async function judge(
   const verdicts: RecordVerdict[] = [];
   for (let at = 0; at < tallies.length; at += maxTalliesPerRequest) {
     const request = { tallies: tallies.slice(at, at + maxTalliesPerRequest), isPlainOnly };
-    verdicts.push(await post<RecordVerdict>("/keys/import-records", request, { signal }));
+    verdicts.push(await postQuery<RecordVerdict>("/keys/import-records", request, { signal }));
   }
   return {
     recipes: verdicts.flatMap(({ recipes }) => recipes),
@@ -149,7 +154,7 @@ export function useUpload(): Uploader {
 
   return {
     preview: (file, options, show) => run(file, show, (upload) => previewFile(upload, options)),
-    write: (file, options, show) => run(file, show, (upload) => sendChunks(upload, "/keys/import", options)),
+    write: (file, options, show) => run(file, show, (upload) => sendChunks(upload, "write", options)),
     abort,
   };
 }

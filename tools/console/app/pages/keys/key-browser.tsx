@@ -126,9 +126,10 @@ function PrefixTree({ tree, selected }: KeyBrowserProps): JSX.Element {
 function RowContent({ tree, row }: { readonly tree: KeyTree; readonly row: KeyRow }): JSX.Element {
   if (row.kind === "entry") {
     const { name, isPrefix } = row.entry;
-    const parent = lastSegmentOffset(name, isPrefix);
+    // The prefixes of a limited user are listed without their parents, so they need their whole names.
+    const parent = row.isLimited ? 0 : lastSegmentOffset(name, isPrefix);
     return (
-      <span class={isPrefix ? "key-name prefix" : "key-name"} title={name.length > 40 ? name.slice(0, 500) : undefined}>
+      <span class={isPrefix ? "key-name prefix" : "key-name"} title={name.length > 30 ? name.slice(0, 500) : undefined}>
         {shortened(name.slice(parent) || name)}
       </span>
     );

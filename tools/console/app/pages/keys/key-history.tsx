@@ -2,18 +2,17 @@
 
 import type { JSX } from "preact";
 import { useRef, useState } from "preact/hooks";
-import type { KeyHistory, KeyId, KeyVersion, PutRequest } from "../../../shared/keys.ts";
+import type { KeyHistory, KeyId, KeyVersion } from "../../../shared/keys.ts";
 import { session } from "../../lib/api.ts";
 import { texts } from "../../lib/language.ts";
 import { useLoaded } from "../../lib/load.ts";
 import { bytes } from "../../lib/number.ts";
-import { useMutation } from "../../lib/use-mutation.ts";
 import { type Column, DataTable } from "../../ui/data-table.tsx";
-import { ConfirmButtons, Dialog } from "../../ui/dialog.tsx";
+import { Dialog } from "../../ui/dialog.tsx";
 import { DiffView } from "../../ui/diff-view.tsx";
-import { ErrorNotice, Notice, PartialNotice } from "../../ui/notice.tsx";
-import { toast } from "../../ui/toasts.tsx";
+import { ErrorNotice, PartialNotice } from "../../ui/notice.tsx";
 import { toEditable } from "./editable.ts";
+import { type Put, RestoreDialog, type RestoreDialogProps } from "./restore-dialog.tsx";
 
 const text = texts({
   en: {
@@ -33,14 +32,9 @@ const text = texts({
     time: "Time",
     client: "Client",
     now: "current",
-    compare: "Compare",
     pick: (revision: number) => `Compare revision ${revision}`,
     difference: (from: number, to: number) => `From revision ${from} to ${to}`,
     restore: "Restore",
-    restoreTitle: (revision: number) => `Restore revision ${revision}?`,
-    restoreHint: "The key will be set to its value at this revision. Changes:",
-    changed: "The key was modified by another client. Close this dialog and review the current value.",
-    restored: "Restored",
     loadEarlier: "Load versions from before the key was last created",
     loadOlder: "Load older versions",
     loading: "Loading…",
@@ -64,14 +58,9 @@ const text = texts({
     time: "时间",
     client: "客户端",
     now: "当前",
-    compare: "比较",
     pick: (revision: number) => `比较修订版本 ${revision}`,
     difference: (from: number, to: number) => `从修订版本 ${from} 到 ${to}`,
     restore: "恢复",
-    restoreTitle: (revision: number) => `恢复到修订版本 ${revision}？`,
-    restoreHint: "该键将恢复为当时的内容。将要更改的内容如下：",
-    changed: "该键已被其他客户端修改。请关闭此对话框并查看当前值。",
-    restored: "已恢复",
     loadEarlier: "加载该键最近一次创建之前的版本",
     loadOlder: "加载更早的版本",
     loading: "正在加载……",
@@ -83,8 +72,6 @@ const text = texts({
     },
   },
 });
-
-type Put = KeyVersion & { readonly kind: "put" };
 
 export interface KeyHistoryViewProps {
   readonly id: KeyId;
@@ -166,14 +153,30 @@ function Versions({ id, history, onRestored }: VersionsProps): JSX.Element {
   const puts = versions.filter((version) => version.kind === "put");
   const [picked, setPicked] = useState<readonly number[]>([]);
   // The dialog keeps the version that was current when it opened, so that a later write makes the restore fail.
-  const [restored, setRestored] = useState<Pick<RestoreProps, "current" | "wanted">>();
+  const [restored, setRestored] = useState<Pick<RestoreDialogProps, "current" | "wanted">>();
   const pick = (revision: number): void =>
     setPicked((old) => (old.includes(revision) ? old.filter((one) => one !== revision) : [...old.slice(-1), revision]));
   const pair = puts.filter(({ revision }) => picked.includes(revision));
   const [newer, older] = pair;
   const current = versions[0]?.kind === "put" ? versions[0] : undefined;
   const columns: readonly Column<KeyVersion>[] = [
-    { title: text().revision, cell: ({ revision }) => revision },
+    {
+      title: text().revision,
+      cell: (version) =>
+        version.kind === "delete" ? (
+          version.revision
+        ) : (
+          <label class="check">
+            <input
+              type="checkbox"
+              aria-label={text().pick(version.revision)}
+              checked={picked.includes(version.revision)}
+              onChange={() => pick(version.revision)}
+            />
+            {version.revision}
+          </label>
+        ),
+    },
     {
       title: text().what,
       cell: (version) =>
@@ -189,18 +192,6 @@ function Versions({ id, history, onRestored }: VersionsProps): JSX.Element {
       title: text().size,
       isNumber: true,
       cell: (version) => (version.kind === "put" ? bytes(version.value.bytes) : ""),
-    },
-    {
-      title: text().compare,
-      cell: (version) =>
-        version.kind === "put" && (
-          <input
-            type="checkbox"
-            aria-label={text().pick(version.revision)}
-            checked={picked.includes(version.revision)}
-            onChange={() => pick(version.revision)}
-          />
-        ),
     },
     {
       title: text().restore,
@@ -225,13 +216,16 @@ function Versions({ id, history, onRestored }: VersionsProps): JSX.Element {
         keyOf={({ revision, kind }) => `${revision} ${kind}`}
       />
       {newer !== undefined && older !== undefined && (
-        <>
-          <h3>{text().difference(older.revision, newer.revision)}</h3>
-          <VersionDiff before={older} after={newer} label={text().difference(older.revision, newer.revision)} />
-        </>
+        <Dialog title={text().difference(older.revision, newer.revision)} onClose={() => setPicked([])} isWide>
+          <DiffView
+            label={text().difference(older.revision, newer.revision)}
+            before={toEditable(older.value)}
+            after={toEditable(newer.value)}
+          />
+        </Dialog>
       )}
       {restored !== undefined && (
-        <Restore
+        <RestoreDialog
           id={id}
           {...restored}
           onClose={() => setRestored(undefined)}
@@ -263,48 +257,3 @@ const attributionColumns = (): readonly Column<KeyVersion>[] => [
 ];
 
 const startOf = ({ value }: Put): string => value.text.slice(0, 80);
-
-interface VersionDiffProps {
-  readonly label: string;
-  readonly before: Put | undefined;
-  readonly after: Put;
-}
-
-function VersionDiff({ label, before, after }: VersionDiffProps): JSX.Element {
-  const from = before === undefined ? "" : toEditable(before.value);
-  return <DiffView label={label} before={from} after={toEditable(after.value)} />;
-}
-
-interface RestoreProps extends Pick<VersionsProps, "id" | "onRestored"> {
-  /** The current version, if the key exists. */
-  readonly current: Put | undefined;
-  readonly wanted: Put;
-  onClose(): void;
-}
-
-function Restore({ id, current, wanted, onClose, onRestored }: RestoreProps): JSX.Element {
-  const { error, send } = useMutation();
-  const isConflict = error?.code === "CONFLICT";
-  const restore = async (): Promise<void> => {
-    const request: PutRequest = { key: id, value: wanted.value, revision: current?.revision ?? 0 };
-    if (!(await send("/keys/put", request))) return;
-    toast(text().restored);
-    onRestored();
-  };
-  return (
-    <Dialog title={text().restoreTitle(wanted.revision)} onClose={onClose} isWide>
-      <div class="stack">
-        <p>{text().restoreHint}</p>
-        <VersionDiff before={current} after={wanted} label={text().restoreHint} />
-        {error !== undefined && <Notice level="problem">{isConflict ? text().changed : error.message}</Notice>}
-        <ConfirmButtons
-          label={text().restore}
-          kind="primary"
-          disabled={isConflict}
-          onConfirm={restore}
-          onCancel={onClose}
-        />
-      </div>
-    </Dialog>
-  );
-}

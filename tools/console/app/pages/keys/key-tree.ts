@@ -14,7 +14,7 @@ interface Prefix {
 
 export type KeyRow = TreeRow &
   (
-    | { readonly kind: "entry"; readonly entry: TreeEntry; readonly prefix: KeyId }
+    | { readonly kind: "entry"; readonly entry: TreeEntry; readonly prefix: KeyId; readonly isLimited: boolean }
     /** Placeholder row for a page that is not loaded yet or failed to load. */
     | { readonly kind: "more"; readonly prefix: KeyId; readonly error: RequestError | undefined }
   );
@@ -34,9 +34,17 @@ export class KeyTree {
     const add = (id: KeyId, level: number): void => {
       const prefix = this.#prefixes.value.get(id);
       if (prefix === undefined) return;
+      const { isLimited = false } = prefix;
       for (const entry of prefix.entries) {
         const isOpen = entry.isPrefix ? this.#open.value.has(entry.id) : undefined;
-        const base = { kind: "entry", key: rowKey(entry.id, entry.isPrefix), level, entry, prefix: id } as const;
+        const base = {
+          kind: "entry",
+          key: rowKey(entry.id, entry.isPrefix),
+          level,
+          entry,
+          prefix: id,
+          isLimited,
+        } as const;
         rows.push(isOpen === undefined ? base : { ...base, isOpen });
         if (isOpen) add(entry.id, level + 1);
       }

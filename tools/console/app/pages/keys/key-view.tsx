@@ -37,7 +37,7 @@ const text = texts({
     remove: "Delete",
     removeTitle: "Delete this key?",
     removeHint: "You can restore the key from its history until that revision is compacted.",
-    removeChanged: "The key was modified by another client. Review the new value before deleting it.",
+    removeChanged: "The key was modified after you opened this dialog. Review the new value before deleting it.",
     removed: "Deleted",
     gone: "Key not found.",
     up: "Prefix",
@@ -55,7 +55,7 @@ const text = texts({
     remove: "删除",
     removeTitle: "删除这个键？",
     removeHint: "在该修订版本被压缩之前，可以从历史记录中恢复此键。",
-    removeChanged: "该键已被其他客户端修改。请先查看新值再删除。",
+    removeChanged: "该键在您打开此对话框后已被修改。请先查看新值再删除。",
     removed: "已删除",
     gone: "键不存在。",
     up: "前缀",
@@ -82,11 +82,8 @@ export function KeyView({ id, onTreeChanged }: KeyViewProps): JSX.Element {
   const latest = polled.value?.revision;
   const isGone = error?.code === "NOT_FOUND";
   const shownRevision = isGone ? 0 : stored?.modRevision;
-  // Compare with `>` rather than `!==`: a poll sent before the last write can complete after it.
-  const isOld =
-    latest !== undefined &&
-    shownRevision !== undefined &&
-    (latest > shownRevision || (latest === 0 && shownRevision > 0));
+  // A poll that was sent before the last write can complete after it, which only costs one more read.
+  const isOld = latest !== undefined && shownRevision !== undefined && latest !== shownRevision;
   useEffect(() => {
     // Refetch the value, which may be large, only when its revision has changed.
     if (isOld && !isEditing) reload();

@@ -29,6 +29,7 @@ const text = texts({
     close: "Close",
     progress: (deleted: number, keys: number) => `${count(deleted)} of ${count(keys)} deleted`,
     done: (deleted: number) => (deleted === 1 ? "Deleted 1 key." : `Deleted ${count(deleted)} keys.`),
+    uncounted: "A response was lost, so more keys may have been deleted than were counted.",
     stopped: "Stopped; the remaining keys were not deleted.",
     failed: (deleted: string) => `Confirmed deletions: ${deleted}; the request that failed may have deleted more keys.`,
     kept: (kept: number) =>
@@ -48,6 +49,7 @@ const text = texts({
     close: "关闭",
     progress: (deleted: number, keys: number) => `已删除 ${count(deleted)} / ${count(keys)}`,
     done: (deleted: number) => `已删除 ${count(deleted)} 个键。`,
+    uncounted: "有响应丢失，实际删除的键可能多于此数。",
     stopped: "已停止，其余的键未删除。",
     failed: (deleted: string) => `已确认删除 ${deleted} 个键，失败的请求可能删除了更多。`,
     kept: (kept: number) => `${count(kept)} 个键在操作期间被修改，已保留。`,
@@ -142,12 +144,10 @@ function RemovePrefix({ id, size, onClose }: RemovePrefixProps): JSX.Element {
   const [done, setDone] = useState({ deleted: 0, kept: 0 });
   const [error, setError] = useState<RequestError>();
   const isStopped = useRef(false);
-  useEffect(
-    () => () => {
-      isStopped.current = true;
-    },
-    [],
-  );
+  const [isUncounted, setUncounted] = useState(false);
+  const [mounted] = useState(() => new AbortController());
+  useEffect(() => () => mounted.abort(), [mounted]);
+  const options = { signal: mounted.signal, onUnknown: () => setUncounted(true) };
   const remove = async (): Promise<void> => {
     setState("deleting");
     let from: string | undefined;
@@ -159,7 +159,7 @@ function RemovePrefix({ id, size, onClose }: RemovePrefixProps): JSX.Element {
           withRecords: size.owner !== undefined,
           ...(from === undefined ? {} : { from }),
         };
-        const { deleted, kept, next } = await post<DeleteBatchResponse>("/keys/delete-batch", request);
+        const { deleted, kept, next } = await post<DeleteBatchResponse>("/keys/delete-batch", request, options);
         setDone((old) => ({ deleted: old.deleted + deleted, kept: old.kept + kept }));
         from = next;
       } while (from !== undefined && !isStopped.current);
@@ -186,7 +186,8 @@ function RemovePrefix({ id, size, onClose }: RemovePrefixProps): JSX.Element {
         {isOver && (
           <Notice level={state === "done" ? "good" : "warning"}>
             {state === "failed" ? text().failed(count(done.deleted)) : text().done(done.deleted)}{" "}
-            {state === "stopped" && text().stopped} {done.kept > 0 && text().kept(done.kept)}
+            {isUncounted && state !== "failed" && text().uncounted} {state === "stopped" && text().stopped}{" "}
+            {done.kept > 0 && text().kept(done.kept)}
           </Notice>
         )}
         {state === "asking" && <ConfirmButtons label={text().remove} onConfirm={remove} onCancel={onClose} />}

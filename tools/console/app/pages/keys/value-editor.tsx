@@ -11,6 +11,7 @@ import { Notice } from "../../ui/notice.tsx";
 import { toast } from "../../ui/toasts.tsx";
 import { type Draft, drafts } from "./drafts.ts";
 import { fromEditable, losesLineEnds, toEditable } from "./editable.ts";
+import { useJsonCheck } from "./use-json-check.tsx";
 
 const text = texts({
   en: {
@@ -27,8 +28,8 @@ const text = texts({
     badHex: "Enter each byte as two hex digits, such as 0a ff.",
     newer: "The key was modified after you started editing. You can review the conflict when you save.",
     lineEnds: "This value has mixed line endings. Saving will normalize them.",
-    conflict: "Another client modified this key while you were editing. Your draft is preserved. Their changes:",
-    gone: "Another client deleted this key while you were editing. Your draft is preserved, and saving will recreate the key.",
+    conflict: "This key was modified while you were editing. Your draft is preserved. The changes:",
+    gone: "This key was deleted while you were editing. Your draft is preserved, and saving will recreate the key.",
     theirs: "Conflicting changes",
     keepMine: "Keep my draft",
     takeTheirs: "Use current value",
@@ -48,8 +49,8 @@ const text = texts({
     badHex: "字节以成对的十六进制数字表示，例如 0a ff。",
     newer: "该键在您开始编辑后已被修改。保存时可查看冲突。",
     lineEnds: "此值的换行符不一致。从这里保存后将统一为一种。",
-    conflict: "编辑期间，其他客户端修改了该键。您的草稿已保留。对方的变更如下：",
-    gone: "编辑期间，其他客户端删除了该键。您的草稿已保留，保存时会重新创建该键。",
+    conflict: "该键在您编辑期间已被修改。您的草稿已保留。变更如下：",
+    gone: "该键在您编辑期间已被删除。您的草稿已保留，保存时会重新创建该键。",
     theirs: "冲突的变更",
     keepMine: "保留我的草稿",
     takeTheirs: "使用当前值",
@@ -111,6 +112,7 @@ export function ValueEditor({ stored, latest, onSaved, onCancel }: ValueEditorPr
     } catch (error) {
       const { code, message, details } = error as RequestError;
       if (code === "CONFLICT") setConflict(details as Conflict);
+      else if (code === "OUTCOME_UNKNOWN") setProblem(message);
       // The login dialog handles an expired session.
       else if (code !== "LOGIN_REQUIRED") setProblem(text().saveFailed(message));
     }
@@ -135,7 +137,7 @@ export function ValueEditor({ stored, latest, onSaved, onCancel }: ValueEditorPr
   const isText = kind.encoding === "utf-8";
   return (
     <div class="stack">
-      {latest !== undefined && latest > base.modRevision && <Notice level="note">{text().newer}</Notice>}
+      {latest !== undefined && latest !== base.modRevision && <Notice level="note">{text().newer}</Notice>}
       {losesLineEnds(kind) && <Notice level="warning">{text().lineEnds}</Notice>}
       <textarea
         ref={field}
@@ -166,7 +168,7 @@ export function ValueEditor({ stored, latest, onSaved, onCancel }: ValueEditorPr
   );
 }
 
-/** Shown when another client has changed or deleted the key since the draft was started. */
+/** Shown when the key has been changed or deleted since the draft was started. */
 function ConflictView({
   conflict,
   draft,
@@ -208,12 +210,19 @@ function Review(props: {
   const { base, text: typed } = draft;
   const before = toEditable(base.value);
   const isSame = base.modRevision > 0 && before === typed;
+  const json = useJsonCheck(base.value.encoding === "utf-8" ? before : "", typed);
   return (
     <div class="stack">
       <DiffView label={text().difference} before={before} after={typed} />
+      {json.question}
       {problem !== undefined && <Notice level="problem">{problem}</Notice>}
       <div class="actions">
-        <button type="button" class="primary" disabled={isBusy || isSame} onClick={() => void onSave()}>
+        <button
+          type="button"
+          class="primary"
+          disabled={isBusy || isSame || json.isBlocked}
+          onClick={() => void onSave()}
+        >
           {text().save}
         </button>
         <button type="button" disabled={isBusy} onClick={onBack}>

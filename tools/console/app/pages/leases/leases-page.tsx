@@ -33,6 +33,7 @@ const text = texts({
     revokeOf: (id: string) => `Revoke lease ${id}`,
     total: (total: string) => `Leases: ${total}`,
     found: (found: string, total: string) => `Found: ${found} of ${total}`,
+    foundOnly: (found: string) => `Found: ${found}`,
     partial: "Too many keys match this prefix, so the results are incomplete. Enter a longer prefix.",
     denied: "You do not have read access to this prefix. Only lease IDs were searched.",
     none: "No leases",
@@ -54,6 +55,7 @@ const text = texts({
     revokeOf: (id) => `撤销租约 ${id}`,
     total: (total) => `租约总数：${total}`,
     found: (found, total) => `找到 ${found} 个，共 ${total} 个`,
+    foundOnly: (found) => `找到 ${found} 个`,
     partial: "匹配此前缀的键过多，结果不完整。请输入更长的前缀。",
     denied: "您无权读取此前缀，仅搜索了租约 ID。",
     none: "暂无租约",
@@ -82,14 +84,18 @@ export function LeaseList(): JSX.Element {
       {value?.keySearch === "denied" && <PartialNotice>{text().denied}</PartialNotice>}
       {value?.keySearch === "partial" && <PartialNotice>{text().partial}</PartialNotice>}
       {value !== undefined &&
-        (value.total === 0 ? (
+        (value.total === 0 && find === "" ? (
           <EmptyState title={text().none} hint={text().noneHint} command="quorate lock demo" />
         ) : value.found === 0 ? (
           <EmptyState title={text().notFound} />
         ) : (
           <Section
             title={
-              find === "" ? text().total(count(value.total)) : text().found(count(value.found), count(value.total))
+              value.total === undefined
+                ? text().foundOnly(count(value.found))
+                : find === ""
+                  ? text().total(count(value.total))
+                  : text().found(count(value.found), count(value.total))
             }
             actions={
               <Pager

@@ -63,7 +63,7 @@ export function OverviewPage(): JSX.Element {
       {value === undefined && error === undefined && <p class="quiet">{text().loading}</p>}
       {value !== undefined && (
         <>
-          <Findings findings={value.findings} />
+          <Findings findings={value.findings} areWorkloadsChecked={value.areWorkloadsChecked} />
           <Figures overview={value} />
           <Trends timeline={value.timeline} members={value.members} />
           <Members members={value.members} />

@@ -56,13 +56,13 @@ const text = texts({
   },
 });
 
-export interface EnableAuthDialogProps {
+export interface AuthDialogProps {
   readonly rbac: RbacState;
   onClose(): void;
 }
 
-export function EnableAuthDialog({ rbac, onClose }: EnableAuthDialogProps): JSX.Element {
-  const { isBusy, error, send } = useRbacMutation();
+export function EnableAuthDialog({ rbac, onClose }: AuthDialogProps): JSX.Element {
+  const { isBusy, error, send } = useRbacMutation(rbac);
   const [problem, setProblem] = useState<string>();
   const others = rbac.users.filter(({ name }) => name !== "root");
   const submit = async (event: TargetedSubmitEvent<HTMLFormElement>): Promise<void> => {
@@ -71,7 +71,7 @@ export function EnableAuthDialog({ rbac, onClose }: EnableAuthDialogProps): JSX.
     const password = String(fields.get("password"));
     const isSame = password === fields.get("repeat");
     setProblem(isSame ? undefined : text().differ);
-    if (!isSame || !(await send({ do: "enable-auth", password }))) return;
+    if (!isSame || !(await send({ do: "enable-auth", password }, { endsSession: true }))) return;
     try {
       await logIn("root", password);
       onClose();
@@ -117,8 +117,8 @@ export function EnableAuthDialog({ rbac, onClose }: EnableAuthDialogProps): JSX.
   );
 }
 
-export function DisableAuthDialog({ onClose }: { onClose(): void }): JSX.Element {
-  const { isBusy, error, send } = useRbacMutation();
+export function DisableAuthDialog({ rbac, onClose }: AuthDialogProps): JSX.Element {
+  const { isBusy, error, send } = useRbacMutation(rbac);
   const disableAuth = async (): Promise<void> => {
     if (!(await send({ do: "disable-auth" }))) return;
     await loadSession();

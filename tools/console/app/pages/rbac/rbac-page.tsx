@@ -73,7 +73,7 @@ export function RbacPage(): JSX.Element {
           <RolesSection rbac={value} canEdit={canEdit} onChanged={reload} />
         </>
       )}
-      {switching === "off" && <DisableAuthDialog onClose={close} />}
+      {switching === "off" && value !== undefined && <DisableAuthDialog rbac={value} onClose={close} />}
       {switching === "on" && value !== undefined && <EnableAuthDialog rbac={value} onClose={close} />}
     </Page>
   );

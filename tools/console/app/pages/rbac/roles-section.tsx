@@ -2,7 +2,7 @@
 
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
-import type { Access, Permission, RbacRequest, Role } from "../../../shared/rbac.ts";
+import type { Access, Permission, RbacRequest, RbacState, Role } from "../../../shared/rbac.ts";
 import { texts } from "../../lib/language.ts";
 import { Select } from "../../ui/choice.tsx";
 import { ConfirmButtons, Dialog } from "../../ui/dialog.tsx";
@@ -88,8 +88,6 @@ export function RolesSection({ rbac, canEdit, onChanged }: RbacSectionProps): JS
     close();
     onChanged();
   };
-  const usersOf = (role: string): readonly string[] =>
-    rbac.users.filter(({ roles }) => roles.includes(role)).map(({ name }) => name);
   return (
     <Section
       title={text().title}
@@ -108,15 +106,22 @@ export function RolesSection({ rbac, canEdit, onChanged }: RbacSectionProps): JS
         <RoleEntry key={role.name} role={role} canEdit={canEdit} onAction={setPending} />
       ))}
       {pending?.what === "add" && (
-        <RbacDialog title={text().add} label={text().create} toRequest={addRole} onClose={close} onDone={done}>
+        <RbacDialog
+          rbac={rbac}
+          title={text().add}
+          label={text().create}
+          toRequest={addRole}
+          onClose={close}
+          onDone={done}
+        >
           <Field label={text().name}>
             <input name="name" required autocomplete="off" />
           </Field>
         </RbacDialog>
       )}
-      {pending?.what === "grant" && <Grant role={pending.role} onClose={close} onDone={done} />}
+      {pending?.what === "grant" && <Grant rbac={rbac} role={pending.role} onClose={close} onDone={done} />}
       {(pending?.what === "remove" || pending?.what === "revoke") && (
-        <ConfirmRemoval pending={pending} users={usersOf(pending.role)} onClose={close} onDone={done} />
+        <ConfirmRemoval rbac={rbac} pending={pending} onClose={close} onDone={done} />
       )}
     </Section>
   );
@@ -169,6 +174,7 @@ function RoleEntry({ role: { name, permissions }, canEdit, onAction }: RoleEntry
 }
 
 interface StepProps {
+  readonly rbac: RbacState;
   onClose(): void;
   onDone(): void;
 }
@@ -214,13 +220,13 @@ function Grant({ role, ...step }: StepProps & { readonly role: string }): JSX.El
 
 interface ConfirmRemovalProps extends StepProps {
   readonly pending: Extract<PendingAction, { readonly what: "remove" | "revoke" }>;
-  /** Users that have the role. */
-  readonly users: readonly string[];
 }
 
-function ConfirmRemoval({ pending, users, onClose, onDone }: ConfirmRemovalProps): JSX.Element {
-  const { isBusy, error, send } = useRbacMutation();
+function ConfirmRemoval({ rbac, pending, onClose, onDone }: ConfirmRemovalProps): JSX.Element {
+  const [shown] = useState(rbac);
+  const { isBusy, error, send } = useRbacMutation(shown);
   const { role } = pending;
+  const users = shown.users.filter(({ roles }) => roles.includes(role)).map(({ name }) => name);
   const isRevoke = pending.what === "revoke";
   const label = isRevoke ? text().revoke : text().remove;
   const take = async (): Promise<void> => {

@@ -123,7 +123,7 @@ export function UsersSection({ rbac, canEdit, onChanged }: RbacSectionProps): JS
         empty={<EmptyState title={text().none} hint={text().noneHint} command="quorate user add NAME" />}
         keyOf={({ name }) => name}
       />
-      {isAdding && <AddUser onClose={() => setAdding(false)} onChanged={onChanged} />}
+      {isAdding && <AddUser rbac={rbac} onClose={() => setAdding(false)} onChanged={onChanged} />}
       {user !== undefined && (
         <ManageUser rbac={rbac} user={user} onClose={() => setManaged(undefined)} onChanged={onChanged} />
       )}
@@ -149,11 +149,12 @@ function PermissionList({ rbac, roles }: { readonly rbac: RbacState; readonly ro
 }
 
 interface AddUserProps {
+  readonly rbac: RbacState;
   onClose(): void;
   onChanged(): void;
 }
 
-function AddUser({ onClose, onChanged }: AddUserProps): JSX.Element {
+function AddUser({ rbac, onClose, onChanged }: AddUserProps): JSX.Element {
   const addUser = (fields: FormData): RbacRequest => ({
     do: "add-user",
     user: String(fields.get("name")),
@@ -164,7 +165,14 @@ function AddUser({ onClose, onChanged }: AddUserProps): JSX.Element {
     onClose();
   };
   return (
-    <RbacDialog title={text().add} label={text().create} toRequest={addUser} onClose={onClose} onDone={done}>
+    <RbacDialog
+      rbac={rbac}
+      title={text().add}
+      label={text().create}
+      toRequest={addUser}
+      onClose={onClose}
+      onDone={done}
+    >
       <Field label={text().name}>
         <input name="name" required autocomplete="off" />
       </Field>
@@ -176,12 +184,11 @@ function AddUser({ onClose, onChanged }: AddUserProps): JSX.Element {
 }
 
 interface ManageUserProps extends AddUserProps {
-  readonly rbac: RbacState;
   readonly user: User;
 }
 
 function ManageUser({ rbac, user, onClose, onChanged }: ManageUserProps): JSX.Element {
-  const { isBusy, error, send } = useRbacMutation();
+  const { isBusy, error, send } = useRbacMutation(rbac);
   const [isConfirmed, setConfirmed] = useState(false);
   const [roles, setRoles] = useState(user.roles);
   // Each response replaces the optimistic state, because others change roles too.

@@ -2,7 +2,7 @@
 import type { JSX } from "preact";
 import type { Departure, ServiceUpdate } from "../../../shared/services.ts";
 import { texts } from "../../lib/language.ts";
-import { ago, duration, now } from "../../lib/time.ts";
+import { ago, now } from "../../lib/time.ts";
 import { DataTable } from "../../ui/data-table.tsx";
 import { PartialNotice } from "../../ui/notice.tsx";
 import { Badge, Section } from "../../ui/page.tsx";
@@ -14,53 +14,65 @@ const text = texts({
     caption: "Recently removed instances",
     address: "Address",
     how: "Reason",
-    hows: { deregistered: "Deregistered or drained", vanished: "Expired or deleted", unknown: "Unknown" },
+    hows: {
+      deregistered: "Deregistered or drained",
+      vanished: "Expired or deleted",
+      replaced: "Replaced",
+      unknown: "Unknown",
+    },
     hints: {
       deregistered:
         "The instance was marked as leaving, by its own shutdown or by a drain, before its key was removed.",
-      unknown: "The instance received no traffic or shared its address, so a crash looks the same as a shutdown.",
+      replaced: "Another registration overwrote its key.",
+      unknown: "The instance received no traffic, so a crash looks the same as a shutdown.",
       vanished: "The lease expired after a crash or network partition, or the key was deleted.",
     },
     earlier: "Only the latest removals are shown.",
     when: "Time",
     version: "Version",
     zone: "Zone",
-    none: (age: string) => `No instances removed since monitoring started ${age} ago.`,
+    none: "No instances removed in the last 10,000 revisions, as far as they are not compacted.",
+    atRevision: (revision: string) => `at revision ${revision}`,
   },
   zh: {
     title: "已移除的实例",
     caption: "最近移除的实例",
     address: "地址",
     how: "原因",
-    hows: { deregistered: "已注销或已摘除", vanished: "已过期或被删除", unknown: "未知" },
+    hows: { deregistered: "已注销或已摘除", vanished: "已过期或被删除", replaced: "已被替换", unknown: "未知" },
     hints: {
       deregistered: "键被移除之前，实例已因自身关闭或被摘除而标记为正在退出。",
-      unknown: "该实例未接收流量或与其他实例共用地址，因此无法区分崩溃和正常关闭。",
+      replaced: "它的键被另一次注册覆盖。",
+      unknown: "该实例未接收流量，因此无法区分崩溃和正常关闭。",
       vanished: "进程崩溃或网络分区导致租约过期，或者键被删除。",
     },
     earlier: "仅显示最近的移除记录。",
     when: "时间",
     version: "版本",
     zone: "可用区",
-    none: (age) => `自 ${age}前开始监控以来，没有实例被移除。`,
+    none: "在最近 10,000 个修订版本中（已压缩的除外），没有实例被移除。",
+    atRevision: (revision) => `修订版本 ${revision}`,
   },
 });
 
 export function Departures({ update, atMs }: { readonly update: ServiceUpdate; readonly atMs: number }): JSX.Element {
   const elapsedMs = Math.max(0, now.value - atMs);
   const t = text();
-  const { departures, watchedMs } = update;
+  const { departures } = update;
   return (
     <Section title={t.title}>
       <DataTable
         caption={t.caption}
         rows={departures}
-        empty={<p class="quiet">{t.none(duration(watchedMs + elapsedMs))}</p>}
+        empty={<p class="quiet">{t.none}</p>}
         keyOf={(departure) => String(departures.indexOf(departure))}
         columns={[
           { title: t.address, cell: ({ address }) => <TruncatedText>{address}</TruncatedText> },
           { title: t.how, cell: ({ how }) => <How how={how} /> },
-          { title: t.when, cell: ({ goneMs }) => ago(goneMs + elapsedMs) },
+          {
+            title: t.when,
+            cell: ({ goneMs, revision }) => (goneMs === undefined ? t.atRevision(revision) : ago(goneMs + elapsedMs)),
+          },
           { title: t.version, isMinor: true, cell: ({ version }) => version ?? "—" },
           { title: t.zone, isMinor: true, cell: ({ zone }) => zone ?? "—" },
         ]}

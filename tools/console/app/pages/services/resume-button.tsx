@@ -1,8 +1,11 @@
 import type { JSX } from "preact";
+import { useState } from "preact/hooks";
 import type { DrainResponse, InstanceRequest } from "../../../shared/services.ts";
-import { post } from "../../lib/api.ts";
+import { post, type RequestError } from "../../lib/api.ts";
 import { texts } from "../../lib/language.ts";
 import { useMutation } from "../../lib/use-mutation.ts";
+import { Dialog } from "../../ui/dialog.tsx";
+import { ErrorNotice } from "../../ui/notice.tsx";
 import { toast } from "../../ui/toasts.tsx";
 
 const text = texts({
@@ -28,24 +31,28 @@ export interface ResumeButtonProps {
 
 /** Button that re-registers a drained instance. */
 export function ResumeButton({ service, instance }: ResumeButtonProps): JSX.Element {
-  const { isBusy, run } = useMutation();
-  const { key, address, instanceId } = instance;
+  const { isBusy, error, run } = useMutation();
+  const [dismissed, setDismissed] = useState<RequestError>();
+  const { key, address, instanceId, revision } = instance;
   const resume = async (signal: AbortSignal): Promise<void> => {
     const shown = address.slice(0, 100);
-    try {
-      const { result } = await post<DrainResponse>(
-        "/instances/resume",
-        { service, key, address, instanceId },
-        { signal },
-      );
-      toast(result === "done" ? text().done(shown) : text().unconfirmed(shown));
-    } catch (reason) {
-      if (!signal.aborted) toast(reason instanceof Error ? reason.message : String(reason));
-    }
+    const { result } = await post<DrainResponse>(
+      "/instances/resume",
+      { service, key, address, instanceId, revision },
+      { signal },
+    );
+    toast(result === "done" ? text().done(shown) : text().unconfirmed(shown));
   };
   return (
-    <button type="button" aria-label={text().resumeOf(address)} disabled={isBusy} onClick={() => void run(resume)}>
-      {text().resume}
-    </button>
+    <>
+      <button type="button" aria-label={text().resumeOf(address)} disabled={isBusy} onClick={() => void run(resume)}>
+        {text().resume}
+      </button>
+      {error !== undefined && error !== dismissed && error.code !== "LOGIN_REQUIRED" && (
+        <Dialog title={text().resumeOf(address.slice(0, 100))} onClose={() => setDismissed(error)}>
+          <ErrorNotice error={error} loadedAtMs={0} />
+        </Dialog>
+      )}
+    </>
   );
 }

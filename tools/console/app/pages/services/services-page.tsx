@@ -36,9 +36,8 @@ const text = texts({
     zones: "Zones",
     change: "Last change",
     changeHints: {
-      seen: "Observed by the console.",
-      registered:
-        "Registration time of the newest instance. Instances removed before monitoring started are not taken into account.",
+      seen: "Observed by the console, or recorded in the history.",
+      registered: "Registration time of the newest instance. Removals whose time is unknown do not count.",
       watched: "No changes since monitoring started.",
     },
     total: (services: string, instances: string) => `Services: ${services}, instances: ${instances}`,
@@ -67,8 +66,8 @@ const text = texts({
     zones: "可用区",
     change: "最近变更",
     changeHints: {
-      seen: "由控制台观察到。",
-      registered: "最新实例的注册时间。未计入开始监控之前移除的实例。",
+      seen: "由控制台观察到，或记录在历史中。",
+      registered: "最新实例的注册时间。未计入时间未知的移除。",
       watched: "开始监控以来没有变更。",
     },
     total: (services, instances) => `服务：${services}，实例：${instances}`,
