@@ -150,7 +150,7 @@ test("a permission error lists the prefixes that the user can read", async () =>
   assert.equal((await callApi(server, "/services")).status, 401);
 });
 
-test("gives no reason for a removal that looks the same after a crash and after a shutdown", async () => {
+test("gives no reason only for a removal that looks the same after a crash and after a shutdown", async () => {
   await using member = await startTestServer();
   await using client = await connect(member.endpoint);
   await using server = await startConsole({ endpoints: member.endpoint });
@@ -175,6 +175,6 @@ test("gives no reason for a removal that looks the same after a crash and after 
   );
   assert.deepEqual(
     departures.map(({ address, how }) => `${address} ${how}`),
-    ["b:1 unknown", "a:1 unknown"],
+    ["b:1 deregistered", "a:1 unknown"],
   );
 });

@@ -13,8 +13,8 @@ import {
 } from "../../../recipes/index.ts";
 import { formatLeaseId } from "../../../sdk/for-recipes.ts";
 import type { Client } from "../../../sdk/index.ts";
-import { ignoreCodes } from "../../../tools/diagnostics/client-errors.ts";
 import type { RbacRequest } from "../../../tools/console/shared/rbac.ts";
+import { ignoreCodes } from "../../../tools/diagnostics/client-errors.ts";
 import { silent } from "../../recipes/config/releases/releases-support.ts";
 import { waitFor } from "../../support/wait.ts";
 
@@ -39,6 +39,8 @@ export interface WriteCase {
   readonly variant?: string;
   /** The RPC whose outcome becomes unknown. Default: `KV/Txn`. */
   readonly method?: string;
+  /** The console cannot repeat the write safely, so it may leave the outcome to the user. */
+  readonly mayStayUnknown?: boolean;
   prepare(setup: Setup): Promise<PreparedWrite>;
 }
 
@@ -134,6 +136,7 @@ const instanceCase = (action: "drain" | "resume"): WriteCase => ({
 const jobCase = (action: "run" | "pause" | "resume"): WriteCase => ({
   route: "/jobs/order",
   variant: action,
+  mayStayUnknown: true,
   async prepare({ client, name, stack }) {
     let runs = 0;
     const session = await openSession(client, { ttl });
@@ -151,6 +154,7 @@ const jobCase = (action: "run" | "pause" | "resume"): WriteCase => ({
 
 const retryCase: WriteCase = {
   route: "/coordination/retry",
+  mayStayUnknown: true,
   async prepare({ client, name }) {
     const queue = new Queue(client, name, { retry: { maxAttempts: 1 } });
     await queue.add("item");

@@ -3,7 +3,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { type Client, connect } from "../../../sdk/index.ts";
-import { routes } from "../../../tools/console/api/index.ts";
 import type { Attempt, ErrorResponse } from "../../../tools/console/shared/session.ts";
 import { Faults } from "../../support/faults.ts";
 import { type ServerUnderTest, targets } from "../../support/server-under-test.ts";
@@ -57,8 +56,7 @@ async function settle({ name, writeCase, loss, held, first, send, countEffects }
   );
   // The page takes this for success, because the request came from an anonymous user.
   if (writeCase === enableAuthCase && result.startsWith("LOGIN_REQUIRED")) result = "done";
-  const canFindOut = routes.some((route) => route.path === writeCase.route && "findOutcome" in route);
-  const isLeftOpen = !canFindOut && result.startsWith("OUTCOME_UNKNOWN");
+  const isLeftOpen = writeCase.mayStayUnknown === true && result.startsWith("OUTCOME_UNKNOWN");
   assert(result === "done" || isLeftOpen, `${name}: ${result}`);
   if (isLeftOpen && loss === "request") assert.equal(await countEffects(), 0, `${name} was repeated`);
   else await waitFor(`${name} has taken effect`, async () => (await countEffects()) > 0, timeoutMs);

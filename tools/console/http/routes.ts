@@ -39,11 +39,11 @@ export interface WriteRoute {
   write(context: RequestContext): Promise<unknown>;
   /**
    * Runs after `write` has ended with an unknown outcome. Returns its response if the cluster has its effect, and otherwise
-   * `undefined`, upon which `write` is repeated. Omit it if a repetition could take effect twice: the user then decides.
+   * `undefined`, upon which `write` is repeated. Returns `"unknown"`, the default, if a repetition could take effect twice.
    *
    * @throws {ApiError} `CONFLICT` if the write was applied and has been undone.
    */
-  findOutcome?(context: RequestContext): Promise<object | undefined>;
+  findOutcome?(context: RequestContext): Promise<object | "unknown" | undefined>;
 }
 
 export interface Download {

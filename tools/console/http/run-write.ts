@@ -24,24 +24,24 @@ export const repeatWrite = async (): Promise<undefined> => undefined;
  */
 export async function runWrite(route: WriteRoute, context: RequestContext, request: WriteRequest): Promise<unknown> {
   const { attempt, storeId } = request;
-  const isFirst = attempt === "first" || (attempt === "again" && route.findOutcome === undefined);
-  if (isFirst) {
+  if (attempt === "first") {
     await checkCluster(context, storeId);
     return write(route, context);
   }
-  const found = await whileUnknown(async () => {
-    await checkCluster(context, storeId);
-    if (route.findOutcome === undefined) throw new ApiError("OUTCOME_UNKNOWN", "the cluster responds again");
-    return route.findOutcome(context);
-  });
+  const findOutcome = async () => (route.findOutcome === undefined ? "unknown" : route.findOutcome(context));
+  const found = await whileUnknown(() => checkCluster(context, storeId).then(findOutcome));
+  if (found === "unknown") {
+    if (attempt === "again") return write(route, context);
+    throw new ApiError("OUTCOME_UNKNOWN", "its response was lost, and it is not safe to repeat");
+  }
   if (found !== undefined) return found;
   try {
     return await write(route, context);
   } catch (error) {
     if (error instanceof ApiError && error.code === "OUTCOME_PENDING") throw error;
     // The first attempt may have arrived in between, and made this one fail.
-    const late = await whileUnknown(() => route.findOutcome!(context));
-    if (late === undefined) throw error;
+    const late = await whileUnknown(findOutcome);
+    if (typeof late !== "object") throw error;
     return late;
   }
 }

@@ -95,7 +95,7 @@ export class DepartureLog {
     const options = { codec: bytesCodec, startRevision, previous: true, resync: "error", ref: false, signal } as const;
     await using watch = client.watch({ prefix: this.#prefix }, options);
     for await (const { events } of watch) {
-      const changes = events.map((event) => this.#read(event));
+      const changes = readChanges(client, events);
       const left = changes.flatMap((change) => change.left ?? []);
       // Without its record, a removal is still worth showing.
       const skip = ignoreCodes("UNAVAILABLE", "TIMEOUT", "COMPACTED");
@@ -111,16 +111,6 @@ export class DepartureLog {
         if (arrived !== undefined) this.#record(arrived);
       }
     }
-  }
-
-  #read(event: WatchEvent<Uint8Array>): { arrived?: Registered; left?: Omit<LoggedDeparture, "wallMs"> } {
-    const before = registeredIn(this.#client, event.type === "invalid" ? undefined : event.previous);
-    const after = event.type === "put" ? registeredIn(this.#client, event.kv) : undefined;
-    if (before === undefined || before.identity === after?.identity)
-      return after === undefined ? {} : { arrived: after };
-    const how = after !== undefined && before.how === "vanished" ? "replaced" : before.how;
-    const left = { ...before, how, key: event.key, revision: Number(event.modRevision) } as const;
-    return after === undefined ? { left } : { left, arrived: after };
   }
 
   /** A drain, a resumption or a failed check removes one key of an instance and writes another, so only its last event counts. */
@@ -140,6 +130,29 @@ export class DepartureLog {
       this.#onChange([name]);
     }
   }
+}
+
+interface Change {
+  readonly arrived: Registered | undefined;
+  readonly left: Omit<LoggedDeparture, "wallMs"> | undefined;
+}
+
+function readChanges(client: Client, events: readonly WatchEvent<Uint8Array>[]): readonly Change[] {
+  const read = events.map((event) => ({
+    key: event.key,
+    revision: Number(event.modRevision),
+    before: event.type === "invalid" ? undefined : registeredIn(client, event.previous),
+    arrived: event.type === "put" ? registeredIn(client, event.kv) : undefined,
+  }));
+  // The first write of a process deletes the keys of all others at its address. Those that are alive write theirs again.
+  const placeOf = (revision: number, { service, address }: Registered): string => `${revision} ${address} ${service}`;
+  const taken = new Set(read.flatMap(({ revision, arrived }) => (arrived ? placeOf(revision, arrived) : [])));
+  return read.map(({ before, arrived, ...change }) => {
+    if (before === undefined || before.identity === arrived?.identity) return { arrived, left: undefined };
+    const isReplaced =
+      before.how === "vanished" && (arrived !== undefined || taken.has(placeOf(change.revision, before)));
+    return { arrived, left: { ...before, ...change, how: isReplaced ? "replaced" : before.how } };
+  });
 }
 
 function registeredIn(client: Client, kv: KeyValue<Uint8Array> | undefined): Registered | undefined {

@@ -119,7 +119,7 @@ export interface Departure {
   /**
    * - `deregistered`: the instance was marked as leaving, by its own shutdown or by a drain.
    * - `vanished`: the lease expired or the key was deleted.
-   * - `replaced`: another registration overwrote its key.
+   * - `replaced`: another process registered in its place before it had deregistered, as after a crash and a restart.
    * - `unknown`: it received no traffic, so a crash and a shutdown look the same.
    */
   readonly how: "deregistered" | "vanished" | "replaced" | "unknown";

@@ -95,9 +95,9 @@ function useHistory(id: KeyId, revision: number | undefined) {
   const older = useLoaded<KeyHistory>(end === undefined ? undefined : pathOf({ until: String(end - 1), all: "" }), {
     isFixed: true,
   });
-  // The table stays in place while a write reloads it.
+  // The table stays in place while a write reloads it, but not once the key can no longer be read.
   const newest = useRef<KeyHistory>(undefined);
-  if (first.value !== undefined || first.error !== undefined) newest.current = first.value;
+  if (revision === undefined || first.value !== undefined || first.error !== undefined) newest.current = first.value;
   let history = newest.current;
   const oldest = history?.versions.at(-1)?.revision ?? 0;
   // After more than a page of writes, the older versions no longer join the newest.

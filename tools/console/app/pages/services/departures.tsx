@@ -17,13 +17,13 @@ const text = texts({
     hows: {
       deregistered: "Deregistered or drained",
       vanished: "Expired or deleted",
-      replaced: "Replaced",
+      replaced: "Replaced without a shutdown",
       unknown: "Unknown",
     },
     hints: {
       deregistered:
         "The instance was marked as leaving, by its own shutdown or by a drain, before its key was removed.",
-      replaced: "Another registration overwrote its key.",
+      replaced: "Another process took its place while it was still registered, as after a crash and a quick restart.",
       unknown: "The instance received no traffic, so a crash looks the same as a shutdown.",
       vanished: "The lease expired after a crash or network partition, or the key was deleted.",
     },
@@ -39,10 +39,15 @@ const text = texts({
     caption: "最近移除的实例",
     address: "地址",
     how: "原因",
-    hows: { deregistered: "已注销或已摘除", vanished: "已过期或被删除", replaced: "已被替换", unknown: "未知" },
+    hows: {
+      deregistered: "已注销或已摘除",
+      vanished: "已过期或被删除",
+      replaced: "未正常关闭即被替换",
+      unknown: "未知",
+    },
     hints: {
       deregistered: "键被移除之前，实例已因自身关闭或被摘除而标记为正在退出。",
-      replaced: "它的键被另一次注册覆盖。",
+      replaced: "它仍处于注册状态时就被另一个进程取代，例如崩溃后迅速重启。",
       unknown: "该实例未接收流量，因此无法区分崩溃和正常关闭。",
       vanished: "进程崩溃或网络分区导致租约过期，或者键被删除。",
     },
@@ -86,7 +91,7 @@ function How({ how }: Pick<Departure, "how">): JSX.Element {
   const { hows, hints } = text();
   return (
     <span title={hints[how]}>
-      <Badge level={how === "vanished" ? "warning" : "note"}>{hows[how]}</Badge>
+      <Badge level={how === "vanished" || how === "replaced" ? "warning" : "note"}>{hows[how]}</Badge>
     </span>
   );
 }
