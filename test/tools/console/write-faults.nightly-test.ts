@@ -22,8 +22,8 @@ interface Cluster {
 
 const timeoutMs = 90_000;
 
-/** Sends a write through a console of its own, and returns once its request or response is held. */
-async function startWrite({ members, client, stack }: Cluster, writeCase: WriteCase, loss: Loss) {
+/** Gives a write a console of its own, so that a fault reaches no other. */
+async function prepareWrite({ members, client, stack }: Cluster, writeCase: WriteCase, loss: Loss) {
   const { route, variant = "", method = "KV/Txn" } = writeCase;
   const name = `${route}-${variant}-${loss}`.replace(/\W/g, "_");
   const { path = route, body, countEffects } = await writeCase.prepare({ client, name, stack });
@@ -36,10 +36,17 @@ async function startWrite({ members, client, stack }: Cluster, writeCase: WriteC
     const { error } = (await callApi<Partial<ErrorResponse>>(server, path, { body, cookie, attempt })).body;
     return error === undefined ? "done" : `${error.code}: ${error.message}`;
   };
+  assert(cookie !== undefined || writeCase === enableAuthCase, `${name} has logged in`);
+  return { name, writeCase, loss, faults, method, send, countEffects: async () => Number(await countEffects()) };
+}
+
+/** Returns once the request or the response is held. */
+async function startWrite(prepared: Awaited<ReturnType<typeof prepareWrite>>) {
+  const { name, loss, faults, method, send } = prepared;
   const held = loss === "request" ? faults.holdRequest(method) : faults.holdResponse(method);
   const first = send("first");
   await Promise.race([held.reached, first.then((result) => assert.fail(`${name} ended before ${method}: ${result}`))]);
-  return { name, writeCase, loss, held, first, send, countEffects: async () => Number(await countEffects()) };
+  return { ...prepared, held, first };
 }
 
 type Write = Awaited<ReturnType<typeof startWrite>>;
@@ -68,7 +75,9 @@ async function settle({ name, writeCase, loss, held, first, send, countEffects }
 
 async function runUnder(cluster: Cluster, fault: Fault, cases: readonly WriteCase[], losses: readonly Loss[]) {
   const { members, client } = cluster;
-  const writes = await Promise.all(cases.flatMap((one) => losses.map((loss) => startWrite(cluster, one, loss))));
+  const prepared = [];
+  for (const one of cases) for (const loss of losses) prepared.push(await prepareWrite(cluster, one, loss));
+  const writes = await Promise.all(prepared.map(startWrite));
   const { leaderId } = await client.maintenance.status();
   const leaderName = (await client.cluster.list()).members.find(({ id }) => id === leaderId)!.name;
   const leader = members[Number(leaderName.slice(1)) - 1]!;
