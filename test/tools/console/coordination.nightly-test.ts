@@ -104,14 +104,14 @@ testEachStore("lists locks, elections, semaphores and queues with their holders 
   assert.deepEqual(
     locks.map(({ kind, name, held, waiting, permits }) => [kind, name, held, waiting, permits]),
     [
-      ["election", "e/leader", 1, 0, undefined],
       ["lock", "l/lock", 1, 1, undefined],
       ["sharedLock", "l/shared", 2, 1, undefined],
+      ["election", "e/leader", 1, 0, undefined],
       ["semaphore", "s/permits", 2, 0, 3],
     ],
   );
-  assert.equal(locks[0]?.holders[0]?.value, "10.0.0.1:80");
-  const { host, processId, label } = locks[1]!.holders[0]!;
+  assert.equal(locks[2]?.holders[0]?.value, "10.0.0.1:80");
+  const { host, processId, label } = locks[0]!.holders[0]!;
   assert.deepEqual([typeof host, processId, label], ["string", process.pid, "nightly"]);
   assert.deepEqual(queues, [{ name: "q/mails", ready: 2, delayed: 0, claimed: 1, deadLetters: 0 }]);
   assert.deepEqual([isTruncated, isHidden], [false, false]);

@@ -1,6 +1,6 @@
 // The console's HTTP layer: headers, cookies, body limits, routing and aborted requests.
 import assert from "node:assert/strict";
-import { once } from "node:events";
+import { EventEmitter, once } from "node:events";
 import { createServer, get } from "node:http";
 import type { AddressInfo } from "node:net";
 import { test } from "node:test";
@@ -60,7 +60,8 @@ test("an export that fails midway aborts the connection instead of ending the re
     yield { keyBytes: Buffer.from("a"), value: Buffer.alloc(100_000, "x"), leaseId: 0n };
     await failure;
   }
-  await using api = await startApi(async () => ({ client: { kv: { scan } } as unknown as Client, user: undefined }));
+  const client = Object.assign(new EventEmitter(), { kv: { scan } }) as unknown as Client;
+  await using api = await startApi(async () => ({ client, user: undefined }));
   const response = await fetch(`${api.url}/keys/export?format=jsonl`, { headers });
   assert.equal(response.status, 200);
   fail();

@@ -84,6 +84,7 @@ test("resolves an edit conflict and restores an earlier version", async () => {
   await first.getByRole("checkbox").check();
   await page.getByRole("row").filter({ hasText: "current" }).getByRole("checkbox").check();
   await page.getByText('+   "burst": 1000').waitFor();
+  await page.getByRole("dialog").getByRole("button", { name: "Close" }).click();
   await first.getByRole("button", { name: "Restore" }).click();
   await expectAccessible(page);
   await page.getByRole("dialog").getByRole("button", { name: "Restore" }).click();

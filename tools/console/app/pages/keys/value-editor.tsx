@@ -137,7 +137,7 @@ export function ValueEditor({ stored, latest, onSaved, onCancel }: ValueEditorPr
   const isText = kind.encoding === "utf-8";
   return (
     <div class="stack">
-      {latest !== undefined && latest !== base.modRevision && <Notice level="note">{text().newer}</Notice>}
+      {latest !== undefined && latest > base.modRevision && <Notice level="note">{text().newer}</Notice>}
       {losesLineEnds(kind) && <Notice level="warning">{text().lineEnds}</Notice>}
       <textarea
         ref={field}
