@@ -60,6 +60,13 @@ export function ignoreStatus(errors: string[], status: number): void {
   errors.splice(0, errors.length, ...errors.filter((text) => !text.includes(`${status}`)));
 }
 
+/** For a test that provokes failed requests, which the browser logs until it closes. Any other error remains. */
+export function ignoreFailedRequests(page: Page, errors: string[]): void {
+  page.context().on("close", () => {
+    errors.splice(0, errors.length, ...errors.filter((text) => !text.includes("Failed to load resource")));
+  });
+}
+
 const axe = readFileSync(createRequire(import.meta.url).resolve("axe-core/axe.min.js"), "utf8");
 
 interface AxeResults {

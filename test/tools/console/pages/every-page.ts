@@ -17,7 +17,7 @@ import { type Client, connect } from "../../../../sdk/index.ts";
 import { quorateTarget } from "../../../support/server-under-test.ts";
 import { waitFor } from "../../../support/wait.ts";
 import { startConsole } from "../console.ts";
-import { openPage } from "./browser.ts";
+import { ignoreFailedRequests, openPage } from "./browser.ts";
 
 export const password = "secret";
 export const quietLogger = { debug() {}, info() {}, warn() {}, error() {} };
@@ -117,10 +117,7 @@ export async function openEveryPage({ canWrite = true, hasAuth = true }: SiteOpt
   const { page: first, errors } = stack.use(await openPage(url, { viewport: { width: 1_265, height: 720 } }));
   const context = first.context();
   context.setDefaultTimeout(timeoutMs);
-  // The tests provoke failed requests, which the browser logs. Any other error remains.
-  const ignoreFailedRequests = async (): Promise<void> =>
-    void errors.splice(0, errors.length, ...errors.filter((text) => !text.includes("Failed to load resource")));
-  context.on("close", ignoreFailedRequests);
+  ignoreFailedRequests(first, errors);
   if (hasAuth) await logIn(first, "root");
 
   const menu = await first

@@ -161,6 +161,7 @@ test("keeps an unsaved edit when the session expires", async () => {
   await page.getByRole("dialog").waitFor({ state: "detached" });
   assert.equal(await field.inputValue(), "typed for an hour");
   await page.getByRole("button", { name: "Review changes" }).click();
+  await page.getByLabel("Write it although it is not JSON").check();
   await page.getByRole("button", { name: "Save" }).click();
   await page.getByText("Saved").waitFor();
   ignoreStatus(errors, 401);

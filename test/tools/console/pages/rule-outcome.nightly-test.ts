@@ -6,7 +6,7 @@ import { connect } from "../../../../sdk/index.ts";
 import { Faults } from "../../../support/faults.ts";
 import { quorateTarget } from "../../../support/server-under-test.ts";
 import { startConsole } from "../console.ts";
-import { expectAccessible, openPage } from "./browser.ts";
+import { expectAccessible, ignoreFailedRequests, openPage } from "./browser.ts";
 
 const press = (page: Page, name: string) => page.getByRole("button", { name, exact: true }).last().click();
 const noticeOn = (page: Page) => page.getByText("The outcome of this change is not known yet");
@@ -26,7 +26,7 @@ test("a write whose outcome is unknown says so, and then finds out", async (t) =
   const faults = stack.use(new Faults());
   const { url } = stack.use(await startConsole({ endpoints: member.endpoint, dial: faults.dial }));
   const { page, errors } = stack.use(await openPage(`${url}keys?key=app/key`));
-  stack.defer(() => void errors.splice(0, Infinity, ...errors.filter((text) => !text.includes("Failed to load"))));
+  ignoreFailedRequests(page, errors);
   page.setDefaultTimeout(60_000);
   const stored = async () => (await client.kv.get("app/key"))?.version;
   /** Lets the console carry out every write, and loses its response. */

@@ -9,12 +9,12 @@ import { targets } from "../../../support/server-under-test.ts";
 import { scopedTempDir } from "../../../support/temp-dir.ts";
 import { callApi } from "../api-client.ts";
 import { startConsole } from "../console.ts";
-import { openPage } from "./browser.ts";
+import { ignoreFailedRequests, openPage } from "./browser.ts";
 import { logIn, password } from "./every-page.ts";
 
 async function open(stack: AsyncDisposableStack, url: string) {
   const { page, errors } = stack.use(await openPage(url));
-  stack.defer(() => void errors.splice(0, Infinity, ...errors.filter((text) => !text.includes("Failed to load"))));
+  ignoreFailedRequests(page, errors);
   page.setDefaultTimeout(60_000);
   return page;
 }
