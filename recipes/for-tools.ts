@@ -102,6 +102,7 @@ export {
   envoyFieldsOf,
   readEnvoySettings,
 } from "./registry/records/envoy-settings.ts";
+export { isRegistration, type RegistryEntry, toEntry } from "./registry/records/registry-entry.ts";
 export { groupByZone, weighByShare, type ZoneGroup } from "./registry/resolver/locality.ts";
 export { killAfterMsOf } from "./session/kill-deadline.ts";
 export { type Entry, namedCount, ShardState, shardKey, shardsPrefix } from "./shards/layout.ts";

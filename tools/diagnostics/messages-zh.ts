@@ -90,7 +90,6 @@ export const messagesZh = {
     "服务 {name} 的 apply 回调无法应用其配置，新实例可能无法启动。保留先前值的实例数：{count}。请在实例日志中查看错误，并检查 {settings}。",
   "config.unavailable": "服务 {name} 未能读取 {settings}，正在使用后备配置。实例数：{count}。请在实例日志中查看错误。",
   "config.truncated": "注册中心的键太多，无法全部搜索被拒绝的配置。",
-  "config.unread": "未能在注册中心搜索被拒绝的配置：{reason}。",
   "service.more": "另有 {count} 个实例需要关注。",
   "xds.grpc": "{target} 的 gRPC 客户端会得到 {shares}。",
   "xds.envoy": "Envoy 将主机 {host} 路由到 {shares}。",

@@ -103,7 +103,6 @@ export const texts = {
   "config.unavailable":
     "Service {name} runs on a fallback configuration, because it has not been able to read {settings}. Instances: {count}. See their logs for the error.",
   "config.truncated": "The registry has too many keys to search all of them for rejected configurations.",
-  "config.unread": "Failed to search the registry for rejected configurations: {reason}.",
   "service.more": "{count} more instances need attention.",
   "xds.grpc": "gRPC clients of {target} get {shares}.",
   "xds.envoy": "Envoy routes the host {host} to {shares}.",

@@ -68,8 +68,34 @@ export const jobRoutes: readonly Route[] = [
       const options = { by: user.slice(0, maxAuthorLength), reason: reason || undefined, timeout, signal } as const;
       return { isChanged: await (action === "run" ? job.requestRun(options) : job.pause(options)) };
     },
+    async findOutcome({ client, body, signal }): Promise<JobResponse | undefined | "unknown"> {
+      const { name, action, id } = validate(orderSchema, body);
+      const job = await new JobHandle(client, name).inspect({ timeout, signal });
+      const isDone = job === undefined ? "unknown" : hasEffect(job, action, id);
+      return isDone === "unknown" ? isDone : isDone ? { isChanged: true } : undefined;
+    },
   },
 ];
+
+function hasEffect(
+  job: JobInfo,
+  action: z.output<typeof orderSchema>["action"],
+  id: string | undefined,
+): boolean | "unknown" {
+  switch (action) {
+    case "pause":
+      return job.pause !== undefined;
+    case "resume":
+      return job.pause === undefined;
+    case "run":
+      // A request that is gone may have run already, so it is never repeated.
+      return job.requests.some(({ from }) => from === undefined) || "unknown";
+    case "withdraw":
+      if (job.requests.some((request) => request.id === id)) return false;
+      // Its last run may have started before the withdrawal arrived.
+      return ![job.running, ...job.results].some((run) => run?.request?.id === id) || "unknown";
+  }
+}
 
 async function resume(job: JobHandle, pausedAt: string | undefined, signal: AbortSignal): Promise<boolean> {
   const pause = (await job.inspect({ timeout, signal }))?.pause;

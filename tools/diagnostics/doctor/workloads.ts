@@ -13,14 +13,21 @@ import { checkShards } from "./shards.ts";
 /** The time for all reads, as a multiple of the timeout of one request. */
 const maxTimeouts = 3;
 
+interface WorkloadOptions extends ReportOptions {
+  /** Searches only these prefixes, for a user who cannot read all keys. Configurations are then not checked. */
+  readonly prefixes?: readonly string[];
+}
+
 /** A failure, such as a missing permission, becomes a finding beside those that were made before it. */
-export async function checkWorkloads(client: Client, options: ReportOptions): Promise<readonly Finding[]> {
+export async function checkWorkloads(client: Client, options: WorkloadOptions): Promise<readonly Finding[]> {
   const expiry = AbortSignal.timeout(maxTimeouts * (options.timeoutMs ?? 3000));
   const signal = options.signal === undefined ? expiry : AbortSignal.any([options.signal, expiry]);
   const findings: Finding[] = [];
   let isTruncated = false;
   const scan = new NameScan(client, signal);
-  const scanned = scan.read("");
+  const scanned = (async (): Promise<void> => {
+    for (const prefix of options.prefixes ?? [""]) await scan.read(prefix);
+  })();
   const queues = async (): Promise<void> => {
     await scanned;
     for (const name of [...scan.names].slice(0, maxScannedNames)) {
@@ -44,6 +51,7 @@ export async function checkWorkloads(client: Client, options: ReportOptions): Pr
     isTruncated ||= scan.shardNames.size > maxScannedNames;
   };
   const configs = async (): Promise<void> => {
+    if (options.prefixes !== undefined) return;
     // `queues` reports a failure of the scan. A role that may not read all keys may still read the registry.
     await Promise.allSettled([scanned]);
     findings.push(...(await checkServiceConfigs(client, { otherKeys: scan.configReports }, { signal })));
