@@ -129,6 +129,7 @@ test("dialogs keep their input, and do only what they show", async (t) => {
   await t.test("granting Read keeps Write", async () => {
     const page = pageAt("rbac");
     await client.auth.roles.grantPermission("ann", "write", { prefix: "app/" });
+    await page.getByRole("article", { name: "ann" }).getByText("Write: prefix app/").first().waitFor();
     await page.getByRole("button", { name: "Grant ann" }).click();
     await page.getByRole("textbox", { name: "Key or prefix" }).fill("app/");
     await press(page, "Grant");
