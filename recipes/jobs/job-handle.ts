@@ -101,7 +101,7 @@ export class JobHandle {
   async pause(options: JobOrderOptions = {}): Promise<boolean> {
     const call = checkCallOptions(options, ["by", "reason"]);
     const order = await toOrder(this.#client, options);
-    return this.#steer("pause", call, ({ kind }) =>
+    return this.#steer("pause", call, ({ info: { kind } }) =>
       putOnce(this.#client, pauseKey(this.name), encodeOrder(order, kind)),
     );
   }
@@ -113,10 +113,22 @@ export class JobHandle {
    * @returns `false` if the job was not paused.
    * @throws Like {@link JobHandle.pause}.
    */
-  async resume(options: CallOptions = {}): Promise<boolean> {
+  async resume(
+    options: CallOptions & {
+      /** Ends only the pause with this {@link JobOrder.at}, and returns `false` if the job has another. Default: any pause. */
+      readonly pausedAt?: Date | undefined;
+    } = {},
+  ): Promise<boolean> {
+    const call = checkCallOptions(options, ["pausedAt"]);
+    const { pausedAt } = options;
+    if (pausedAt !== undefined && !(pausedAt instanceof Date))
+      throw new InvalidArgumentError("invalid pausedAt: expected a Date");
     const key = pauseKey(this.name);
-    return this.#steer("resume", options, ({ kind, pause }) => {
-      const write = this.#client.txn().if(compare(key).exists()).then(op.delete(key));
+    return this.#steer("resume", call, ({ info: { kind, pause }, pauseRevision = 0n }) => {
+      const isMeant = pausedAt === undefined || pausedAt.getTime() === pause?.at?.getTime();
+      // A write that arrives late must not end a later pause. No key that exists has the revision 0.
+      const isSame = compare(key).modRevision("==", isMeant ? pauseRevision : 0n);
+      const write = this.#client.txn().if(compare(key).exists(), isSame).then(op.delete(key));
       if (kind === "singleton") return write;
       const period: PausePeriod = { pausedAt: pause?.at, resumedAt: new Date(this.#client.clock.wallMs()) };
       return write.then(op.put(resumedKey(this.name), JSON.stringify(period)));
@@ -220,11 +232,11 @@ export class JobHandle {
   }
 
   /** Checks that every instance obeys, and returns whether the condition of the write held. */
-  #steer(verb: string, options: CallOptions, toWrite: (job: JobInfo) => Write): Promise<boolean> {
+  #steer(verb: string, options: CallOptions, toWrite: (job: StoredJob) => Write): Promise<boolean> {
     return waitForCluster(this.#client, `job ${this.name}`, options, async (deadline) => {
-      const { info } = await this.#mustRead(verb, deadline);
-      checkSupport(verb, info, "isControllable");
-      return (await commitOnce(toWrite(info), deadline)).succeeded;
+      const job = await this.#mustRead(verb, deadline);
+      checkSupport(verb, job.info, "isControllable");
+      return (await commitOnce(toWrite(job), deadline)).succeeded;
     });
   }
 

@@ -431,3 +431,20 @@ simulate("many jobs under one prefix are all listed", async (world) => {
   const { jobs, isTruncated } = await listJobs(client, { startsWith: "jobs/" });
   assert.deepEqual([jobs.length, isTruncated], [400, false]);
 });
+
+simulate("a resume ends no later pause than the one that it means", async (world) => {
+  const [client, operator] = [await world.connect(), await world.start()];
+  await using _job = startSchedule(client, "mail", yearly, () => undefined);
+  await untilLed(client, "mail");
+  const job = new JobHandle(client, "mail");
+  await job.pause({ by: "ann" });
+  const pausedAt = (await job.inspect())!.pause!.at;
+  const write = operator.faults.holdRequest("KV/Txn");
+  const late = new JobHandle(operator.client, "mail").resume();
+  await write.reached;
+  assert.equal(await job.resume({ pausedAt }), true);
+  await job.pause({ by: "bob" });
+  await write.release();
+  assert.deepEqual([await late, await job.resume({ pausedAt })], [false, false]);
+  assert.equal((await job.inspect())!.pause?.by, "bob");
+});

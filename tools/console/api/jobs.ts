@@ -98,15 +98,12 @@ function hasEffect(
 }
 
 async function resume(job: JobHandle, pausedAt: string | undefined, signal: AbortSignal): Promise<boolean> {
+  // A pause that was written by hand has no time.
+  if (await job.resume({ pausedAt: pausedAt ? new Date(pausedAt) : undefined, timeout, signal })) return true;
   const pause = (await job.inspect({ timeout, signal }))?.pause;
-  if (pause !== undefined && pausedAt !== undefined && toOrderRow(pause).at !== pausedAt) {
-    const remedy = "close this dialog to see that pause";
-    throw new ApiError(
-      "CONFLICT",
-      `failed to resume job ${job.name}: ${toOrderRow(pause).by} has paused it again; ${remedy}`,
-    );
-  }
-  return job.resume({ timeout, signal });
+  if (pause === undefined) return false;
+  const cause = `${toOrderRow(pause).by} has paused it again; close this dialog to see that pause`;
+  throw new ApiError("CONFLICT", `failed to resume job ${job.name}: ${cause}`);
 }
 
 function toRow(job: JobInfo): JobRow {
