@@ -132,7 +132,8 @@ test("overlapping jobs use further threads up to the limit, and each gets its ow
   assert.equal(await passwords.verify("alice", "right", passwordHash, caller), true);
   assert.equal(threads, 1);
   const expected = Array.from({ length: 40 }, (_, index) => index % 3 === 0);
-  const verify = (isRight: boolean, index: number) => passwords.verify(`user ${index}`, isRight ? "right" : "no", passwordHash, caller);
+  const verify = (isRight: boolean, index: number) =>
+    passwords.verify(`user ${index}`, isRight ? "right" : "no", passwordHash, caller);
   assert.deepEqual(await Promise.all(expected.map(verify)), expected);
   assert.equal(threads, 3);
   const interrupted = expected.map(verify).map((job) => assert.rejects(job, { code: "stopped" }));
