@@ -16,7 +16,8 @@ import { readOldest } from "../ownership/queue-entry.ts";
 import { retryInSession } from "../ownership/session-retry.ts";
 import type { Session } from "../session/session.ts";
 import { type Sessions, sessionsOf } from "../session/session-source.ts";
-import { Lockable } from "./lockable.ts";
+import { acquireFollowing } from "./follow-limit.ts";
+import { type HeldLock, Lockable } from "./lockable.ts";
 import type { LockOptions } from "./mutex.ts";
 
 /** Options of {@link Semaphore}. */
@@ -24,8 +25,9 @@ export interface SemaphoreOptions extends LockOptions {
   /**
    * Maximum number of concurrent holders, from 1 to 2^31 - 1. A number must be the same for all users of the semaphore.
    *
-   * Pass a function if the limit changes at run time. Each acquisition calls it, and keeps that limit while it waits and
-   * holds. Users that pass a function may differ, and the largest limit in use then bounds the holders.
+   * Pass a function if the limit changes at run time. A waiter follows a change within a second, for which it gives up its
+   * place in the queue. A holder keeps its permit. Users that pass a function may differ, and the largest limit in use then
+   * bounds the holders.
    */
   readonly permits: number | (() => number);
   /**
@@ -100,6 +102,17 @@ export class Semaphore extends Lockable {
     const { permits } = this;
     const { revision, holders, waiters } = await readLockState(this.#sessions.client, this.name, options, permits);
     return { revision, permits, holders: holders.map(toLockContender), waiters: waiters.map(toLockContender) };
+  }
+
+  /** @internal */
+  override acquireForRecipe(options: CallOptions): Promise<HeldLock> {
+    if (typeof this.#permits !== "function") return super.acquireForRecipe(options);
+    return acquireFollowing(
+      this.#sessions.client.clock,
+      () => this.permits,
+      options,
+      (call) => super.acquireForRecipe(call),
+    );
   }
 
   /** @internal */

@@ -8,7 +8,7 @@ import { type HeldLock, openSession, Semaphore } from "../../../recipes/index.ts
 import { op } from "../../../sdk/index.ts";
 import { seedFromEnvironment } from "../../support/seed.ts";
 import { simulate } from "../../support/simulation.ts";
-import { waitFor } from "../../support/wait.ts";
+import { sleep, waitFor } from "../../support/wait.ts";
 import { eachTarget, keysBelow } from "../support.ts";
 
 interface Contender {
@@ -132,4 +132,28 @@ simulate("a waiter whose key is deleted after its join gets no permit, with any 
     await held[0]!.release();
     await Promise.all([join.release(), acquiring]);
   }
+});
+
+simulate("waiters follow a limit that rises and falls, within their timeouts", async (world) => {
+  const client = await world.connect();
+  let limit = 1;
+  const semaphore = new Semaphore(client, "exports", { permits: () => limit });
+  const held: HeldLock[] = [];
+  const waits = Array.from({ length: 6 }, async () => void held.push(await semaphore.acquire({ timeout: "30s" })));
+  const outcomes = Promise.allSettled(waits);
+  const startMs = client.clock.nowMs();
+  const holdersAfter = async (change: () => unknown): Promise<number> => {
+    await change();
+    await sleep(2000);
+    return held.filter(({ state }) => state === "held").length;
+  };
+  assert.equal(await holdersAfter(() => undefined), 1);
+  assert.equal(await holdersAfter(() => (limit = 4)), 4);
+  assert.equal(await holdersAfter(() => (limit = 2)), 4);
+  assert.equal(await holdersAfter(() => Promise.all([held[0]!.release(), held[1]!.release()])), 2);
+  assert.equal(await holdersAfter(() => held[2]!.release()), 2);
+  const failures = (await outcomes).flatMap((outcome) => (outcome.status === "rejected" ? outcome.reason.code : []));
+  assert.deepEqual(failures, ["TIMEOUT"]);
+  assert.equal(Math.round((client.clock.nowMs() - startMs) / 1000), 30);
+  assert.equal(await client.kv.count({ prefix: "exports/" }), 2);
 });
