@@ -27,8 +27,12 @@ const statuses: { readonly [Code in ErrorCode]?: number } = {
   ATTEMPT_TIMEOUT: 504,
 };
 
-export const statusOf = (error: QuorateError): number =>
-  error instanceof RequestError ? error.status : (statuses[error.code] ?? 503);
+export function statusOf(error: QuorateError): number {
+  if (error instanceof RequestError) return error.status;
+  // A call by name wraps the denial of its lookup, which must not look like an outage.
+  const isDenied = error.cause instanceof QuorateError && error.cause.code === "PERMISSION_DENIED";
+  return statuses[error.code] ?? (isDenied ? 403 : 503);
+}
 
 export const errorSchema = z.object({
   code: z.string().describe("The error code of the SDK, such as NO_INSTANCES"),

@@ -42,9 +42,19 @@ export function requestsTo(url: string, secret = token) {
   return { open, send, json, lock };
 }
 
-export async function startApi(t: TestContext, { isSidecar = false, startPeriodMs = 600_000 } = {}) {
+/** Adds the user `app`, who has no permission. */
+async function enableAuth(endpoint: string): Promise<void> {
+  await using client = await connect(endpoint);
+  for (const user of ["root", "app"]) await client.auth.users.add(user, "secret");
+  await client.auth.users.grantRole("root", "root");
+  await client.auth.enable();
+}
+
+export async function startApi(t: TestContext, { isSidecar = false, startPeriodMs = 600_000, isDenied = false } = {}) {
   const server = await startTestServer();
-  const client = await connect({ ...server.clientOptions, session: { ttl: "10m" } });
+  if (isDenied) await enableAuth(server.endpoint);
+  const credentials = isDenied ? { username: "app", password: "secret" } : undefined;
+  const client = await connect({ ...server.clientOptions, credentials, session: { ttl: "10m" } });
   const other = await connect(server.endpoint);
   const stops: { readonly timeoutMs: number; readonly reason: string }[] = [];
   const programEnd = Promise.withResolvers<void>();

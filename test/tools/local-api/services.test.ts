@@ -118,3 +118,9 @@ test("a call reaches only registered instances, and its error arrives beside a l
     assert.partialDeepStrictEqual(await readJson(response), { code: "NO_INSTANCES", outcome: "notApplied" });
   }
 });
+
+test("a call by name without the permission is forbidden, and no outage", async (t) => {
+  const { json } = await startApi(t, { isDenied: true });
+  for (const path of ["/v1/service/billing", "/v1/call/billing/invoices"])
+    assert.equal((await json("GET", path)).status, 403, path);
+});
