@@ -22,7 +22,10 @@ export class DeadLetterQueue<T> {
     this.#codec = codec;
   }
 
-  /** Lists up to `limit` dead letters, oldest first. To page through them or search them, use {@link Queue.list}. */
+  /**
+   * Lists up to `limit` dead letters, oldest first, except for those that an earlier SDK has stored. To page through them or
+   * search them, use {@link Queue.list}.
+   */
   async list(
     options: {
       /** Maximum number of dead letters, a positive integer. Default: 100. */

@@ -1,6 +1,7 @@
 // Configures yargs to parse command lines the way etcd and etcdctl do, and to render help from the same declarations.
 import yargs, { type Argv, type ParserConfigurationOptions } from "yargs";
 import type { Flag } from "./flag.ts";
+import { terminalWidth } from "./terminal.ts";
 
 /**
  * `pflag` is etcdctl's syntax: `-wjson` attaches a value to a short flag, a value may look like a flag, and parsing stops at
@@ -40,11 +41,17 @@ const configuration: Partial<ParserConfigurationOptions> = {
   "strip-aliased": true,
 };
 
-const helpColumns = 110;
+const maxHelpColumns = 110;
 
 /** Creates a yargs instance without built-in options. With them, `put key help` would print help. */
 export const createYargs = (): Argv =>
-  yargs([]).scriptName("quorate").locale("en").wrap(helpColumns).help(false).version(false).exitProcess(false);
+  yargs([])
+    .scriptName("quorate")
+    .locale("en")
+    .wrap(Math.min(maxHelpColumns, terminalWidth()))
+    .help(false)
+    .version(false)
+    .exitProcess(false);
 
 /** Parses `args`. Values are returned exactly as given; callers convert and validate them by type. */
 export function parseArguments(args: readonly string[], flags: readonly Flag[], syntax: Syntax): ParsedArguments {

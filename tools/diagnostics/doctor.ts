@@ -84,13 +84,17 @@ export const evaluateChecks = (context: CheckContext): readonly Finding[] =>
  * @param client A client for the cluster. It need not be connected (`lazy`).
  * @throws The same errors as {@link reportCluster}.
  */
-export async function runDoctor(client: Client, options: ReportOptions = {}): Promise<readonly Finding[]> {
+export async function runDoctor(
+  client: Client,
+  options: ReportOptions = {},
+  findWorkloadProblems = (): Promise<readonly Finding[]> => checkWorkloads(client, options),
+): Promise<readonly Finding[]> {
   const sample = async (): Promise<readonly Finding[]> => {
     const report = await reportCluster(client, options);
     const findings = evaluateChecks({ report, ...(await probeEndpoints(report, options)) });
     // A cluster with a problem may be unable to serve reads, and its findings must not wait for them.
     if (report.leaderId === undefined || findings.some(({ level }) => level === "problem")) return findings;
-    return [...findings, ...(await checkWorkloads(client, options))].sort(bySeverity);
+    return [...findings, ...(await findWorkloadProblems())].sort(bySeverity);
   };
   const findings = await sample();
   if (!findings.some(({ code }) => transientCodes.includes(code))) return findings;

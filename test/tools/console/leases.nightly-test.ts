@@ -150,5 +150,5 @@ test("a user who cannot read a lease's keys still sees its TTL", async () => {
   assert.equal((await callApi(guarded, "/leases", { cookie })).status, 403);
   // The user can still find a lease through a readable key.
   const { body: found } = await callApi<LeasePage>(guarded, "/leases?find=open/", { cookie });
-  assert.deepEqual([found.total, found.leases[0]?.keys[0]?.name], [1, "open/1"]);
+  assert.deepEqual([found.total, found.found, found.leases[0]?.keys[0]?.name], [undefined, 1, "open/1"]);
 });

@@ -16,6 +16,9 @@ const fields: readonly (readonly [RegExp, ...KindName[]])[] = [
   [/^config (?!list|copy|keygen)/, "config-releases"],
 ];
 
+const readingKinds: readonly KindName[] = ["calls", "calls-shards", "config"];
+const readingCommand = /^explain | (get|show|items|history|status|diff|export|validate)$/;
+
 /** Quotes a name unless YAML reads it as the same string. */
 const toYaml = (name: string): string =>
   /^[a-z][\w./-]*$/i.test(name) && !/^(true|false|null)$/i.test(name) ? name : JSON.stringify(name);
@@ -27,5 +30,11 @@ export function permissionAdvice(command: string, [name]: readonly string[]): st
   if (command === "service list") declared.push(`catalog: [${JSON.stringify(`${name ?? ""}*`)}]`);
   if (declared.length === 0) return undefined;
   const which = declared.length === 1 ? "this line" : "one of these lines";
-  return [`Add ${which} to the application's entry in its file, and run quorate app apply:`, ...declared].join("\n  ");
+  // Every kind but these lets the application write, which the user of a command that only reads would not expect.
+  const effect =
+    kinds.some((kind) => !readingKinds.includes(kind)) && readingCommand.test(command)
+      ? "\nIt also allows writing. To only look, use the credentials of an administrator."
+      : "";
+  const edit = `Add ${which} to the application's entry in its file, or extend the list that is there:`;
+  return `${[edit, ...declared].join("\n  ")}\nThen run quorate app apply -f FILE as an administrator.${effect}`;
 }

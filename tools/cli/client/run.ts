@@ -7,6 +7,7 @@ import { localCredentials, needsSudo, pkiDirOf } from "../credentials/local-cred
 import { withTlsFlags } from "../credentials/tls-advice.ts";
 import { withNpxPrefix } from "../npx-prefix.ts";
 import { createPrinter } from "../printers/printer.ts";
+import { withTerminal } from "../terminal.ts";
 import type { Command } from "./command.ts";
 import { CommandError, exitStatus, SilentExit, UnfinishedError } from "./command-error.ts";
 import { commandTable } from "./commands-table.ts";
@@ -21,7 +22,6 @@ import { flagsOf, type Parsed, parseCommand, UsageError } from "./parse-command.
 import { permissionAdvice } from "./permission-advice.ts";
 import { scopeOf } from "./scope.ts";
 import { resolveNamespace, selectContext, targetNotice } from "./select-context.ts";
-import { withTerminal } from "./terminal.ts";
 import { servicePrefixWarning, variableWarnings } from "./variables.ts";
 
 /** Resolves with the exit status. */
@@ -31,7 +31,7 @@ export async function runClient(args: readonly string[], io: Io): Promise<number
     const parsed = await parseCommand(args, commandTable);
     if (parsed.kind === "help") {
       const { helpText } = await import("./help.ts");
-      await out.write(await helpText(parsed.words));
+      await out.write(await withTerminal(io, () => helpText(parsed.words)));
     } else await withTerminal(io, () => runCommand(parsed, io, out));
     await out.flush();
     out.check();

@@ -1,6 +1,7 @@
 // `doctor`: checks every member of a cluster and reports problems, warnings and suggested fixes.
 
 import { type Client, QuorateError } from "../../../sdk/index.ts";
+import { checkWorkloadsAs } from "../../console/live/workload-check.ts";
 import { type Finding, runDoctor } from "../../diagnostics/index.ts";
 import type { Command } from "../client/command.ts";
 import { SilentExit } from "../client/command-error.ts";
@@ -48,7 +49,9 @@ async function run(context: CommandContext): Promise<void> {
   // Connect lazily: an unreachable cluster is a finding, not an error.
   const client = await context.connect(await context.endpoints(), { lazy: true });
   const timeoutMs = flags.durationMs("dial-timeout");
-  const found = await runDoctor(client, { tls: readTls(flags, ""), timeoutMs });
+  const found = await runDoctor(client, { tls: readTls(flags, ""), timeoutMs }, async () =>
+    checkWorkloadsAs(client, await client.readStatedUser(), { timeoutMs }),
+  );
   const isRoot = found.some(({ advice }) => rootCommands.test(advice ?? ""))
     ? await hasRootRole(client, timeoutMs)
     : undefined;

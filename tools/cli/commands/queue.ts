@@ -102,7 +102,7 @@ const items: Command = {
     "not UTF-8 is in base64, and next is the --after of the next page. etcd does not record when a waiting item was added.",
   flags: [
     flag.string("state", `Lists only the items in this state: ${entryStates.join(", ")}`),
-    flag.string("match", "Lists only the items whose ID, payload or error contains this text"),
+    flag.string("match", "Lists only the items whose ID, payload or error contains this text, in the same case"),
     flag.integer("limit", "Maximum number of items, or 0 for all", "20"),
     flag.string("after", "Continues after an earlier page, which prints this value"),
   ],

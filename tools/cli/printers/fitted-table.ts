@@ -2,7 +2,7 @@
 
 import stringWidth from "string-width";
 import { escapeControls } from "../../../lib/text/escape-controls.ts";
-import { terminalWidth } from "../client/terminal.ts";
+import { terminalWidth } from "../terminal.ts";
 
 /** Shorter words, such as IDs, times and addresses, are not split in a table, so that they can be copied. */
 const maxUnsplitWidth = 32;
@@ -15,8 +15,10 @@ type Rows = readonly (readonly string[])[];
 /** Pads `text` to `width` columns. */
 export type Alignment = (text: string, width: number) => string;
 
-export const alignRight: Alignment = (text, width) => " ".repeat(width - stringWidth(text)) + text;
-const alignLeft: Alignment = (text, width) => text + " ".repeat(width - stringWidth(text));
+/** Characters that combine across a space can make a line wider than its parts. */
+const padding = (text: string, width: number): string => " ".repeat(Math.max(0, width - stringWidth(text)));
+export const alignRight: Alignment = (text, width) => padding(text, width) + text;
+const alignLeft: Alignment = (text, width) => text + padding(text, width);
 
 const widest = (texts: readonly string[]): number => texts.reduce((max, text) => Math.max(max, stringWidth(text)), 0);
 const sum = (numbers: readonly number[]): number => numbers.reduce((total, each) => total + each, 0);
@@ -80,11 +82,14 @@ function records(headings: readonly string[], rows: Rows, maxWidth: number): str
 function wrap(text: string, width: number): readonly string[] {
   if (stringWidth(text) <= width) return [text];
   const lines = [""];
+  let lineWidth = 0;
   const append = (part: string, separator: string): void => {
-    const line = lines.at(-1)!;
-    if (line === "") lines[lines.length - 1] = part;
-    else if (stringWidth(line + separator + part) <= width) lines[lines.length - 1] = line + separator + part;
+    const partWidth = stringWidth(part);
+    const gap = lines.at(-1) === "" ? "" : separator;
+    const isFitting = lines.at(-1) === "" || lineWidth + gap.length + partWidth <= width;
+    if (isFitting) lines[lines.length - 1] += gap + part;
     else lines.push(part);
+    lineWidth = partWidth + (isFitting ? lineWidth + gap.length : 0);
   };
   for (const word of text.split(" ")) {
     const parts =

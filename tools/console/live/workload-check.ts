@@ -22,20 +22,25 @@ const checks = new WeakMap<Client, { readonly query: ThrottledQuery<readonly Fin
 export async function readWorkloadFindings(context: RequestContext): Promise<readonly Finding[] | undefined> {
   const { client, user, clock, signal } = context;
   const check = checks.getOrInsertComputed(client, () => ({
-    query: new ThrottledQuery(clock, () => runChecks(client, user), freshMs),
+    query: new ThrottledQuery(clock, () => checkWorkloadsAs(client, user), freshMs),
   }));
   const finished = check.query.get().then((findings) => (check.last = findings));
   await waitAtMost(clock, finished, waitMs, signal);
   return check.last;
 }
 
-async function runChecks(client: Client, user: string | undefined): Promise<readonly Finding[]> {
-  const signal = AbortSignal.timeout(readTimeoutMs);
+/** Checks what `user` may read, and notes if that is not everything. */
+export async function checkWorkloadsAs(
+  client: Client,
+  user: string | undefined,
+  options: { readonly timeoutMs?: number } = {},
+): Promise<readonly Finding[]> {
+  const signal = AbortSignal.timeout(options.timeoutMs ?? readTimeoutMs);
   try {
     const prefixes = await findLimits(client, user, signal);
-    if (prefixes === undefined) return await checkWorkloads(client, {});
+    if (prefixes === undefined) return await checkWorkloads(client, options);
     const configs = await findConfigProblems({ client, user }, "", { signal });
-    const found = await checkWorkloads(client, { prefixes });
+    const found = await checkWorkloads(client, { ...options, prefixes });
     const limit = finding("note", "workloads.unread", { reason: "permission denied" });
     return [...configs.findings, ...found, ...(found.some(({ code }) => code === limit.code) ? [] : [limit])];
   } catch (error) {
@@ -53,7 +58,8 @@ async function findLimits(
     await client.kv.keys({ prefix: "" }, { limit: 1, signal });
     return undefined;
   } catch (error) {
-    if (!isDenied(error) || user === undefined) throw error;
+    // The checks report any other failure, beside what they can still find.
+    if (!isDenied(error) || user === undefined) return undefined;
     return readablePrefixes(client, user, signal);
   }
 }

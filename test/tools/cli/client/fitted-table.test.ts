@@ -48,3 +48,10 @@ test("only a terminal's tables are fitted, and etcdctl's never are", async () =>
   assert(widthOf((await run(`history ${key}`, 70)).replace(/^[A-Z].*\.$/gm, "")) <= 70);
   assert.equal(await run("member list", 40), await run("member list"));
 });
+
+test("the help fits a narrow terminal", async () => {
+  for (const line of ["--help", "job --help", "job run --help"]) {
+    const { stdout } = await runInProcess(line.split(" "), { columns: 80 });
+    assert(widthOf(`${stdout}`) <= 80, `${stdout}`);
+  }
+});

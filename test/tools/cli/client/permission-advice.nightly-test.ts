@@ -36,7 +36,7 @@ test("a denied command names the line that its application lacks", async (t) => 
   for (const [index, command] of commands.entries()) {
     const run = () => runInProcess(command.replace("N", `name${index}`).split(" "), { env });
     const { status, stderr } = await run();
-    const [, line] = /quorate app apply:\n {2}(.*)\n/.exec(stderr) ?? [];
+    const [, line] = /the list that is there:\n {2}(.*)\n/.exec(stderr) ?? [];
     assert(status !== 0 && line !== undefined && !/\w\/\//.test(stderr), `${command}: ${stderr}`);
     await apply(line);
     const repeated = await run();
@@ -46,4 +46,12 @@ test("a denied command names the line that its application lacks", async (t) => 
   await using client = await connect(clientOptionsFromEnv({}, env));
   const needs = 'needs readwrite permission on prefix "prod/mails/"; add `queues: ["mails"]` to';
   await assert.rejects(new Queue(client, "mails").add("a"), ({ message }: Error) => message.includes(needs));
+
+  await apply("queues: [mails]");
+  const mails = new Queue(client, "mails");
+  await mails.add("a");
+  await (await mails.take()).deadLetter("refused");
+  const { stdout } = await runInProcess(["doctor", "-w=simple"], { env });
+  assert.match(`${stdout}`, /mails.*dead letter/, "doctor checks what the application may read");
+  assert.match(`${stdout}`, /Not all queues/);
 });
