@@ -42,7 +42,8 @@ export class ScheduleLeader {
     const pauses = new PausedSlots(client, leadership, store, slots, controls);
     const term: Term = { context, store, controls, pauses, retry: await this.#recover(store), mustResign: false };
     await pauses.apply();
-    let isSlotsTurn = false;
+    // A requested run that times out or crashes ends its term, so the turns continue across terms.
+    let isSlotsTurn = store.history.results[0]?.requestedBy !== undefined;
     while (!signal.aborted) {
       if (closing.aborted) return await new Promise<void>((resolve) => onAbort(signal, resolve));
       this.#job.publishNext();

@@ -4,7 +4,8 @@ import assert from "node:assert/strict";
 import { createRandom } from "../../../lib/seeded-random.ts";
 import { Election, JobHandle, type ScheduleOptions, startSchedule, startSingleton } from "../../../recipes/index.ts";
 import { describeHolder } from "../../../recipes/ownership/contenders.ts";
-import type { Client } from "../../../sdk/index.ts";
+import { Client } from "../../../sdk/index.ts";
+import { testEachStore } from "../../support/each-store.ts";
 import { searchSeed } from "../../support/seed.ts";
 import { simulate } from "../../support/simulation.ts";
 import { sleep, waitFor } from "../../support/wait.ts";
@@ -281,4 +282,15 @@ simulate("a singleton is an instance throughout its restarts, and none once it i
   assert.deepEqual((await job.inspect())?.instances, []);
   await waitFor("its return", async () => (await job.inspect())?.instances.length === 1);
   await worker.client.close();
+});
+
+testEachStore("the schedule's own slots go on although each requested run ends its leader's term", async (store) => {
+  await using client = new Client({ endpoints: [store.endpoint] });
+  const runs: Runs = [];
+  const isPast = (slotMs: number): boolean => slotMs < day(2).getTime();
+  const body = (slot: Date): Promise<void> => sleep(isPast(slot.getTime()) ? 1200 : 0);
+  await using _job = await deploy(client, "* * * * * *", runs, body, { runTimeout: 1100 });
+  await new JobHandle(client, "report").run({ from: day(1), to: new Date(day(1).getTime() + 3000) });
+  const order = runs.map(([slotMs]) => (isPast(slotMs) ? "past" : "own")).join();
+  assert.doesNotMatch(order, /past,past/);
 });
