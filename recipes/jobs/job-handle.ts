@@ -35,7 +35,7 @@ import {
   pauseKey,
   resumedKey,
 } from "./job-records.ts";
-import { encodeSlots, keyOfRequest, maxRequests } from "./job-requests.ts";
+import { encodeSlots, hasSlotsLeft, keyOfRequest, maxRequests } from "./job-requests.ts";
 import { pastSlotsOf, type SlotRange, type SlotSelection, toSlotRange } from "./past-slots.ts";
 import { type AwaitedRequest, RequestResults } from "./request-results.ts";
 import type { PausePeriod } from "./slot-cursor.ts";
@@ -145,7 +145,8 @@ export class JobHandle {
    *
    * @returns `false` if an equal request is still waiting. That one then serves both.
    * @throws {QuorateError} Like {@link JobHandle.pause}. Also `FAILED_PRECONDITION` for a singleton, if no instance is
-   *   running, if 100 requests are waiting, or if the schedule may still run one of the slots by itself.
+   *   running, if 100 requests are waiting, if the schedule may still run one of the slots by itself, or if a request for
+   *   the same range has started or is for an earlier pattern.
    * @throws {InvalidArgumentError} The selection has no slot, more than 1,000, or one in the future.
    * @throws {IndeterminateError} The response was lost. Inspect the job before you ask again.
    */
@@ -264,8 +265,12 @@ export class JobHandle {
       const slots = range && pastSlotsOf(job, range, this.#client.clock.wallMs());
       const wanted = { from: slots?.[0], to: slots?.at(-1), runs: slots?.length ?? 1 };
       const key = keyOfRequest(name, wanted);
-      const equal = job.info.requests.find((other) => keyOfRequest(name, other) === key);
-      if (equal !== undefined) return { ...equal, isNew: false };
+      const other = job.storedRequests.find(({ kv }) => kv.key === key);
+      if (other !== undefined) {
+        if (slots === undefined || hasSlotsLeft(other, slots)) return { ...other.request, isNew: false };
+        const cause = `request ${other.request.id} for this range has started, or is for an earlier pattern`;
+        throw refusal("run", name, `${cause}, so it would leave out slots; wait for it, or withdraw it`);
+      }
       if (job.info.requests.length >= maxRequests)
         throw refusal("run", name, `${maxRequests} requests are waiting; wait for them, or withdraw some`);
       // The condition fails if another request has been added since the read, which may be equal or the last one allowed.

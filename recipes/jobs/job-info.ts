@@ -30,7 +30,7 @@ import {
   type RunStart,
   resumedKey,
 } from "./job-records.ts";
-import { type JobRequest, keyOfRequest, maxRequests, requestsAmong } from "./job-requests.ts";
+import { type JobRequest, keyOfRequest, maxRequests, requestsAmong, type StoredRequest } from "./job-requests.ts";
 import {
   decodeCandidate,
   decodeRecord,
@@ -92,6 +92,8 @@ export interface StoredJob {
   readonly recordRevision: bigint | undefined;
   /** The mod revision of the pause. */
   readonly pauseRevision: bigint | undefined;
+  /** The requests of `info`, with their keys. */
+  readonly storedRequests: readonly StoredRequest[];
   /** As in {@link ScheduleRecord.pattern}. */
   readonly pattern: string | undefined;
   /** The first slot that the schedule may still run by itself; `undefined` if it skips those of the present pause. */
@@ -134,7 +136,8 @@ export async function readJob(client: Client, name: string, signal: AbortSignal)
   const leader = leading && instances[0];
   const pause = pauseText === undefined ? undefined : decodeOrder(pauseText);
   const results = history?.results ?? [];
-  const requests = requestsAmong(name, controls).map(({ request }) => request);
+  const storedRequests = requestsAmong(name, controls);
+  const requests = storedRequests.map(({ request }) => request);
   const { run, retryAt, attempt = 1 } = record;
   const runsAllMissed = everyone.some(({ value }) => decodeCandidate(value)?.runsAllMissed);
   const info: JobInfo = {
@@ -161,6 +164,7 @@ export async function readJob(client: Client, name: string, signal: AbortSignal)
     revision,
     recordRevision: isRecord ? schedule?.revision : undefined,
     pauseRevision: storedPause?.modRevision,
+    storedRequests,
     pattern: record.pattern,
     pendingFrom: runsAllMissed ? nextSlotOf(record) : info.nextRunAt,
     hasTimedOut: record.timedOut === true,

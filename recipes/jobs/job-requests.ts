@@ -62,6 +62,13 @@ export const requestsAmong = (name: string, keys: Iterable<KeyValue>): readonly 
     })
     .sort((a, b) => Number(a.kv.createRevision - b.kv.createRevision) || (a.kv.key < b.kv.key ? -1 : 1));
 
+/** Whether a request has exactly these slots left to start. Its key only names the first and the last that it began with. */
+export function hasSlotsLeft({ request: { next, remainingRuns }, kv }: StoredRequest, slots: readonly Date[]): boolean {
+  if (next === undefined || remainingRuns !== slots.length) return false;
+  const left = [next, ...slotsAfter(String(parseFields(kv.value)["pattern"]), next).take(remainingRuns - 1)];
+  return slots.every((slot, index) => slot.getTime() === left[index]?.getTime());
+}
+
 /** Returns the write that takes the next run from a request. */
 export function consume({ request: { next, remainingRuns }, kv }: StoredRequest): Op<unknown> {
   const fields = parseFields(kv.value);

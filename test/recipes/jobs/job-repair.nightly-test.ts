@@ -57,8 +57,14 @@ simulate("generated requests run in order across deploys, never merge, and leave
     const days = Array.from({ length: 1 + random.below(3) }, (_, index) => first + index);
     const [from, to] = [day(first), day(days.at(-1)!)];
     const { requests } = (await job.inspect())!;
-    if (await job.requestRun({ from: new Date(from.getTime() - random.below(3_600_000)), to })) expected.push(...days);
-    else assert(requests.some((other) => other.from?.getTime() === from.getTime() && other.runs === days.length));
+    const same = requests.find((other) => other.from?.getTime() === from.getTime() && other.runs === days.length);
+    try {
+      if (await job.requestRun({ from: new Date(from.getTime() - random.below(3_600_000)), to }))
+        expected.push(...days);
+      else assert.equal(same?.remainingRuns, days.length);
+    } catch (error) {
+      assert.match(String(error), new RegExp(`request ${same?.id} for this range has started`));
+    }
     await sleep(random.below(600));
     if (random.below(8) > 0) continue;
     const next = await deploy(await world.connect(), daily, runs, body, { retry: {} });
@@ -282,6 +288,24 @@ simulate("a singleton is an instance throughout its restarts, and none once it i
   assert.deepEqual((await job.inspect())?.instances, []);
   await waitFor("its return", async () => (await job.inspect())?.instances.length === 1);
   await worker.client.close();
+});
+
+simulate("a request does not merge with one that has other slots left to run", async (world) => {
+  const job = new JobHandle(await world.connect(), "report");
+  const runs: Runs = [];
+  const range = { from: day(1), to: day(2) };
+  const refusal = { code: "FAILED_PRECONDITION", message: /for this range has started, or is for an earlier pattern/ };
+  const first = await deploy(await world.connect(), "0 3,15 * * *", runs, () => sleep(5000));
+  await job.requestRun(range);
+  await waitFor("the first run", () => runs.length === 1);
+  for (const call of [() => job.requestRun(range), () => job.run(range)]) await assert.rejects(call, refusal);
+  await waitFor("the last run", () => runs.length === 3, 20_000);
+  await job.requestRun({ at: day(9) });
+  assert.deepEqual([await job.requestRun(range), await job.requestRun(range)], [true, false]);
+  await first.close();
+  await using _second = await deploy(await world.connect(), "0 3,16 * * *", runs, () => sleep(5000));
+  await waitFor("the run before the range", () => runs.length === 4);
+  await assert.rejects(job.requestRun(range), refusal);
 });
 
 testEachStore("the schedule's own slots go on although each requested run ends its leader's term", async (store) => {
