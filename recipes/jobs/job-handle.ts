@@ -35,7 +35,7 @@ import {
   pauseKey,
   resumedKey,
 } from "./job-records.ts";
-import { encodeSlots, hasSlotsLeft, keyOfRequest, maxRequests } from "./job-requests.ts";
+import { encodeSlots, hasSlotsLeft, keyOfRequest, longIdOf, maxRequests } from "./job-requests.ts";
 import { pastSlotsOf, type SlotRange, type SlotSelection, toSlotRange } from "./past-slots.ts";
 import { type AwaitedRequest, RequestResults } from "./request-results.ts";
 import type { PausePeriod } from "./slot-cursor.ts";
@@ -206,14 +206,11 @@ export class JobHandle {
   async withdraw(id: string, options: CallOptions = {}): Promise<boolean> {
     checkType(id, "string", "id");
     return waitForCluster(this.#client, `job ${this.name}`, options, async (deadline) => {
-      const { info } = await this.#mustRead("withdraw a request of", deadline);
-      const request = info.requests.find((each) => each.id === id);
-      if (request === undefined) return false;
-      const key = keyOfRequest(this.name, request);
-      const write = this.#client
-        .txn()
-        .if(compare(key).createRevision("==", BigInt(id)))
-        .then(op.delete(key));
+      const { info, storedRequests } = await this.#mustRead("withdraw a request of", deadline);
+      const stored = storedRequests.find((each, index) => id === info.requests[index]!.id || id === longIdOf(each));
+      if (stored === undefined) return false;
+      const { key, createRevision } = stored.kv;
+      const write = this.#client.txn().if(compare(key).createRevision("==", createRevision)).then(op.delete(key));
       return (await commitOnce(write, deadline)).succeeded;
     });
   }

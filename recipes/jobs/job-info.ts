@@ -30,7 +30,15 @@ import {
   type RunStart,
   resumedKey,
 } from "./job-records.ts";
-import { type JobRequest, keyOfRequest, maxRequests, requestsAmong, type StoredRequest } from "./job-requests.ts";
+import {
+  type JobRequest,
+  keyOfRequest,
+  maxRequests,
+  requestsAmong,
+  revisionOfId,
+  type StoredRequest,
+  withUniqueIds,
+} from "./job-requests.ts";
 import {
   decodeCandidate,
   decodeRecord,
@@ -92,7 +100,7 @@ export interface StoredJob {
   readonly recordRevision: bigint | undefined;
   /** The mod revision of the pause. */
   readonly pauseRevision: bigint | undefined;
-  /** The requests of `info`, with their keys. */
+  /** The requests of `info` in the same order, with their keys, and with their revisions as IDs. */
   readonly storedRequests: readonly StoredRequest[];
   /** As in {@link ScheduleRecord.pattern}. */
   readonly pattern: string | undefined;
@@ -137,7 +145,7 @@ export async function readJob(client: Client, name: string, signal: AbortSignal)
   const pause = pauseText === undefined ? undefined : decodeOrder(pauseText);
   const results = history?.results ?? [];
   const storedRequests = requestsAmong(name, controls);
-  const requests = storedRequests.map(({ request }) => request);
+  const requests = withUniqueIds(storedRequests);
   const { run, retryAt, attempt = 1 } = record;
   const runsAllMissed = everyone.some(({ value }) => decodeCandidate(value)?.runsAllMissed);
   const info: JobInfo = {
@@ -176,10 +184,13 @@ export async function readJob(client: Client, name: string, signal: AbortSignal)
 export async function withVerifiedUsers(client: Client, job: StoredJob, signal: AbortSignal): Promise<StoredJob> {
   const { info, pauseRevision } = job;
   const origins = [...info.requests, ...[info.running, ...info.results].flatMap((run) => run?.request ?? [])];
-  const writes = origins.map((origin) => ({ key: keyOfRequest(info.name, origin), revision: BigInt(origin.id) }));
+  const writes = origins.map((origin) => ({ key: keyOfRequest(info.name, origin), revision: revisionOfId(origin.id) }));
   if (pauseRevision !== undefined) writes.push({ key: pauseKey(info.name), revision: pauseRevision });
   const userAt = await readVerifiedUsers(client, writes, signal);
-  const verify = <T extends { readonly id: string }>(request: T): T => ({ ...request, ...userAt(BigInt(request.id)) });
+  const verify = <T extends { readonly id: string }>(request: T): T => ({
+    ...request,
+    ...userAt(revisionOfId(request.id)),
+  });
   const verifyRun = <T extends RunStart>(run: T): T => ({ ...run, request: run.request && verify(run.request) });
   const requests = info.requests.map(verify);
   const pause = info.pause && { ...info.pause, ...userAt(pauseRevision) };

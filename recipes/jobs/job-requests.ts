@@ -62,6 +62,19 @@ export const requestsAmong = (name: string, keys: Iterable<KeyValue>): readonly 
     })
     .sort((a, b) => Number(a.kv.createRevision - b.kv.createRevision) || (a.kv.key < b.kv.key ? -1 : 1));
 
+/** An ID that tells a request from others of the same revision. It stays valid once those are gone. */
+export const longIdOf = ({ request, kv }: StoredRequest): string =>
+  `${request.id}-${kv.key.slice(kv.key.lastIndexOf("/") + 1)}`;
+
+export const revisionOfId = (id: string): bigint => BigInt(id.split("-")[0]!);
+
+/** Returns the requests in the same order, with the long ID for those that share a revision. */
+export const withUniqueIds = (all: readonly StoredRequest[]): readonly JobRequest[] =>
+  all.map((stored) => {
+    const isShared = all.some((other) => other !== stored && other.request.id === stored.request.id);
+    return isShared ? { ...stored.request, id: longIdOf(stored) } : stored.request;
+  });
+
 /** Whether a request has exactly these slots left to start. Its key only names the first and the last that it began with. */
 export function hasSlotsLeft({ request: { next, remainingRuns }, kv }: StoredRequest, slots: readonly Date[]): boolean {
   if (next === undefined || remainingRuns !== slots.length) return false;

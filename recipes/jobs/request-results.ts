@@ -7,7 +7,7 @@ import { Condition } from "../internal/condition.ts";
 import { ListWatch } from "../internal/list-watch.ts";
 import type { WaitDeadline } from "../internal/waiting.ts";
 import { jobPrefix, lenientText } from "../ownership/contenders.ts";
-import { decodeHistory, historyKey, type JobResult } from "./job-records.ts";
+import { decodeHistory, historyKey, type JobRequestRef, type JobResult } from "./job-records.ts";
 import { type JobRequest, keyOfRequest } from "./job-requests.ts";
 
 export type AwaitedRequest = Pick<JobRequest, "id" | "from" | "to" | "runs">;
@@ -20,7 +20,7 @@ export class RequestResults implements AsyncDisposable {
   readonly #changed = new Condition();
   /** By request and slot. Once the request is known, only its own are added. */
   readonly #results = new Map<string, JobResult>();
-  #id: string | undefined;
+  #request: AwaitedRequest | undefined;
   #revision = 0n;
   #failure: unknown;
 
@@ -51,8 +51,8 @@ export class RequestResults implements AsyncDisposable {
     { signal }: WaitDeadline,
     onResult: ((result: JobResult) => void) | undefined,
   ): Promise<readonly JobResult[]> {
-    this.#id = request.id;
-    for (const [key, result] of this.#results) if (result.request?.id !== request.id) this.#results.delete(key);
+    this.#request = request;
+    for (const [key, result] of this.#results) if (!this.#isAwaited(result.request)) this.#results.delete(key);
     const results: JobResult[] = [];
     const isEnded = (): boolean => {
       for (const result of this.#results.values().drop(results.length)) {
@@ -80,16 +80,25 @@ export class RequestResults implements AsyncDisposable {
     const revision = BigInt(request.id);
     if (this.#revision < revision || entries.get(keyOfRequest(this.#name, request))?.createRevision === revision)
       return false;
-    return decodeHistory(entries.get(historyKey(this.#name))?.value)?.requested?.request?.id !== request.id;
+    return !this.#isAwaited(decodeHistory(entries.get(historyKey(this.#name))?.value)?.requested?.request);
+  }
+
+  /** Until the request is known, any may be it. The requests of one import have the same revision, but not the same key. */
+  #isAwaited(request: JobRequestRef | undefined): boolean {
+    return request !== undefined && this.#identify(request) === this.#identify(this.#request ?? request);
+  }
+
+  #identify(request: Omit<AwaitedRequest, "runs">): string {
+    return `${request.id} ${keyOfRequest(this.#name, request)}`;
   }
 
   #onBatch(batch: WatchBatch<string>): void {
     for (const { key, after } of this.#keys.apply(batch)) {
       const history = key === historyKey(this.#name) ? decodeHistory(after?.value) : undefined;
       for (const result of history?.results.toReversed() ?? []) {
-        const id = result.request?.id;
-        if (id !== undefined && id === (this.#id ?? id))
-          this.#results.set(`${id} ${result.scheduledAt?.getTime()}`, result);
+        const { request, scheduledAt } = result;
+        if (request !== undefined && this.#isAwaited(request))
+          this.#results.set(`${this.#identify(request)} ${scheduledAt?.getTime()}`, result);
       }
     }
     this.#revision = batch.revision;

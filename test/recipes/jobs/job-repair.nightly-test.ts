@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { createRandom } from "../../../lib/seeded-random.ts";
 import { Election, JobHandle, type ScheduleOptions, startSchedule, startSingleton } from "../../../recipes/index.ts";
 import { describeHolder } from "../../../recipes/ownership/contenders.ts";
-import { Client } from "../../../sdk/index.ts";
+import { Client, op } from "../../../sdk/index.ts";
 import { testEachStore } from "../../support/each-store.ts";
 import { searchSeed } from "../../support/seed.ts";
 import { simulate } from "../../support/simulation.ts";
@@ -306,6 +306,31 @@ simulate("a request does not merge with one that has other slots left to run", a
   await using _second = await deploy(await world.connect(), "0 3,16 * * *", runs, () => sleep(5000));
   await waitFor("the run before the range", () => runs.length === 4);
   await assert.rejects(job.requestRun(range), refusal);
+});
+
+simulate("requests that one import has written are withdrawn and awaited one by one", async (world) => {
+  const client = await world.connect();
+  const job = new JobHandle(client, "report");
+  const runs: Runs = [];
+  await using _job = await deploy(await world.connect(), daily, runs, () => sleep(5000));
+  for (const number of [1, 2, 3, 4, 5]) await job.requestRun({ at: day(number) });
+  await waitFor("the first run", () => runs.length === 1);
+  const slots = { prefix: "report//job/control/slots/" };
+  const { items } = await client.kv.list(slots);
+  await client.kv.delete(slots);
+  await client
+    .txn()
+    .then(...items.map(({ key, value }) => op.put(key, value)))
+    .commit();
+  const ids = (await job.inspect())!.requests.map(({ id }) => id);
+  assert.deepEqual([await job.withdraw(ids[1]!), await job.withdraw(ids[1]!)], [true, false]);
+  const results = await job.run({ at: day(4) });
+  assert.deepEqual(
+    results.map(({ scheduledAt }) => scheduledAt),
+    [day(4)],
+  );
+  await job.run();
+  assert.deepEqual(daysOf(runs).slice(0, -1), [1, 2, 4, 5]);
 });
 
 testEachStore("the schedule's own slots go on although each requested run ends its leader's term", async (store) => {
