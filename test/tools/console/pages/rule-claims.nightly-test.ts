@@ -65,7 +65,7 @@ test("removals and exports are described as far as they are known", async () => 
   const replaced = await start("payroll", "b:1");
   await start("payroll", "b:1");
   await replaced.crash();
-  await removed.getByRole("row", { name: /b:1 Unknown/ }).waitFor();
+  await removed.getByRole("row", { name: /b:1 Replaced without a shutdown/ }).waitFor();
 
   const last = await start("mailer", "c:1");
   await pageAt("services").getByRole("link", { name: "mailer" }).waitFor();
