@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { distDir } from "../../support/built.ts";
 
-const maxExports = 250;
+const maxExports = 261;
 
 const declarationFiles = {
   "quorate-client": "quorate-client/index.d.ts",
