@@ -292,6 +292,7 @@ export class Queue<T = string> {
    *   such a page can be short or empty.
    * @throws {TimeoutError} `timeout` (default: 30 s) elapsed. `AbortError` if `signal` aborted.
    * @example
+   * const mails = new Queue(client, "queues/mails");
    * const { items } = await mails.list({ state: "dead", match: "user@example.com" });
    * for (const { id } of items) await mails.deadLetters.retry(id);
    */

@@ -8,8 +8,8 @@ import { freePorts } from "../../support/free-ports.ts";
 import { quorateProgram } from "../../support/paths.ts";
 import { waitFor } from "../../support/wait.ts";
 import { longTimeouts } from "../../tools/cli/run-program.ts";
-import { Terminal } from "../terminal.ts";
 import { type Block, type Page, sourceName } from "./pages.ts";
+import { Terminal } from "./terminal.ts";
 
 /** The environment in which a page runs. */
 export interface PageContext {

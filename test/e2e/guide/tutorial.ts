@@ -6,9 +6,9 @@ import type { TestContext } from "node:test";
 import { isRefused } from "../../recipes/support.ts";
 import type { TestProcess } from "../../support/process.ts";
 import { waitFor } from "../../support/wait.ts";
-import { patternOf } from "../terminal.ts";
 import { tutorialPage } from "./pages.ts";
 import { codeBlocksOf, runIn, startIn, timeoutMs } from "./shell.ts";
+import { patternOf } from "./terminal.ts";
 
 /** Takes the page's blocks in order, and acts on them. */
 class Reader {

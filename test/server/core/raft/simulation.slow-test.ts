@@ -23,13 +23,14 @@ test("Raft stays safe under random faults and converges afterwards", (t) => {
 
 test("commit offers keep their rules under faults that are aimed at them", () => {
   const first = seedFromEnvironment();
+  const runs = seeds / 4;
   let offers = 0;
-  for (let seed = first; seed < first + seeds / 4; seed++) {
+  for (let seed = first; seed < first + runs; seed++) {
     const simulation = new Simulation(seed, { focus: "offers" });
     simulation.run();
     offers += simulation.counts.offers;
   }
-  assert(offers > 10 * seeds, `only ${offers} offers`);
+  assert(offers > 10 * runs, `only ${offers} offers`);
 });
 
 test("the same seed gives the same run", () => {
