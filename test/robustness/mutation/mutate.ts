@@ -92,7 +92,12 @@ function listSources(): string[] {
     readdirSync(join(repositoryRoot, top), { withFileTypes: true, recursive: true })
       .filter(({ name }) => /\.(ts|binpb)$/.test(name) && !/\.([a-z]+-)?test\.ts$/.test(name))
       .map((entry) => relative(repositoryRoot, join(entry.parentPath, entry.name)).replaceAll("\\", "/"));
-  return ["package.json", ...["lib", "proto", "sdk", "recipes", "server", "tools", "test"].flatMap(below)];
+  // The compiler of decorators takes its options from the nearest tsconfig.json that includes the file.
+  return [
+    "package.json",
+    "tsconfig.json",
+    ...["lib", "proto", "sdk", "recipes", "server", "tools", "test"].flatMap(below),
+  ];
 }
 
 function shareFile(from: string, to: string): void {
