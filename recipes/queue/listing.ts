@@ -2,6 +2,7 @@
 
 import { inspect } from "node:util";
 import { raceAbort } from "../../lib/async/abort.ts";
+import { readFittingPage } from "../../sdk/for-recipes.ts";
 import {
   bytesCodec,
   type CallOptions,
@@ -143,6 +144,7 @@ async function readPage(
   const scanned = { keys: 0, bytes: 0 };
   const firstRange = Number(after[0]);
   let next = after;
+  let batchSize = itemsPerRead;
   for (const [index, range] of rangesOf(layout, nowMs).entries()) {
     if (index < firstRange || (state !== undefined && range.state !== state)) continue;
     const start = `${range.base}${after.slice(2)}\0`;
@@ -151,10 +153,12 @@ async function readPage(
       const keys = await retryRead(deadline, (signal) =>
         client.kv.keys({ from, to: range.to }, { limit: count, signal }),
       );
-      for (let at = 0; at < keys.length; at += itemsPerRead) {
-        const batch = keys.slice(at, at + itemsPerRead);
-        const entries = await readEntries(context, layout, batch, nowMs, deadline);
-        for (const { key } of batch) {
+      for (let at = 0; at < keys.length; at += batchSize) {
+        const { page: entries, limit: fitting } = await readFittingPage(batchSize, (size) =>
+          readEntries(context, layout, keys.slice(at, at + size), nowMs, deadline),
+        );
+        batchSize = fitting;
+        for (const { key } of keys.slice(at, at + batchSize)) {
           const entry = entries.get(key);
           const isListed = entry !== undefined && contains(entry, match);
           if (isListed && items.length === limit) return { items, next };
