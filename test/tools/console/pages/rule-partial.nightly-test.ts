@@ -88,6 +88,7 @@ test("every page says what it leaves out, and leads to the rest", async (t) => {
     await page.getByRole("button", { name: "Edit" }).click();
     await page.getByRole("textbox", { name: "New value" }).fill("many");
     await page.getByRole("button", { name: "Review changes" }).click();
+    await page.getByLabel("Write it although it is not JSON").check();
     await page.getByRole("button", { name: "Save" }).click();
     await page.getByText("Saved. If a service rejects the value").waitFor();
     for (const one of [page, site.pageAt("configs")])
