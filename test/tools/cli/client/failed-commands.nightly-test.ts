@@ -238,6 +238,12 @@ async function run(args: readonly string[], input = "") {
   };
 }
 
+/** The session of an earlier command would expire during a later one, and delete its keys. */
+async function endSessions(): Promise<void> {
+  for (const { id, ttlSeconds } of [...machine.leases.list()])
+    if (ttlSeconds !== 1000) await run(["lease", "revoke", id.toString(16)]);
+}
+
 let count = 10_000;
 
 /** Prepares a new directory and new objects. Returns the function that fills in the placeholders. */
@@ -281,6 +287,7 @@ for (const command of await loadCommands(commandTable)) {
       let fill: ((text: string) => string) | undefined;
       for (const args of cases) {
         fill ??= await prepare(sample);
+        await endSessions();
         const before = stateOf();
         const { hasFailed, stderr } = await run([...name.split(" "), ...args.map(fill)], fill(sample.input ?? ""));
         const changed = Object.entries(stateOf()).flatMap(([part, value]) =>
