@@ -104,7 +104,10 @@ for (const target of targets()) {
       }
       const denied = await cluster.run("app", ["publish", name, "-"], { input: "a: 1" });
       assert.equal(denied.status, 1);
-      assert.match(denied.stderr, /permission denied\n.*\n {2}config-releases: \[config\/never\]\nThen run quorate app apply .*\n$/);
+      assert.match(
+        denied.stderr,
+        /permission denied\n.*\n {2}config-releases: \[config\/never\]\nThen run quorate app apply .*\n$/,
+      );
       for (const command of ["get", "history", "status", "finish"]) {
         const { status, stderr } = await cluster.run("deploy", [command, name]);
         assert.equal(status, 1);
