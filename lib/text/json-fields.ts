@@ -52,3 +52,7 @@ export function parseFields(text: string): JsonFields {
     return {};
   }
 }
+
+/** Returns `undefined` unless a field is the text of a valid time. */
+export const toDate = (value: unknown): Date | undefined =>
+  typeof value === "string" && !Number.isNaN(Date.parse(value)) ? new Date(value) : undefined;

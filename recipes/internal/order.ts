@@ -1,7 +1,7 @@
 // An order to a job or a queue, such as a pause: who gave it, when, and why.
 
 import { hostname } from "node:os";
-import { parseFields } from "../../lib/text/json-fields.ts";
+import { parseFields, toDate } from "../../lib/text/json-fields.ts";
 import { type Client, InvalidArgumentError } from "../../sdk/index.ts";
 import { checkType } from "../../sdk/internal/options.ts";
 import { type Authorship, statedUser } from "./authorship.ts";
@@ -39,7 +39,7 @@ export function decodeOrder(text: string): Order {
   const { by, at, reason, user } = parseFields(text);
   return {
     by: typeof by === "string" ? by : "unknown",
-    at: typeof at === "string" && !Number.isNaN(Date.parse(at)) ? new Date(at) : undefined,
+    at: toDate(at),
     reason: typeof reason === "string" ? reason : undefined,
     ...statedUser(user),
   };

@@ -33,7 +33,7 @@ export class JobControls implements Disposable {
     return this.#keys.entries.has(pauseKey(this.#name));
   }
 
-  /** The oldest request, unless the watch has yet to show what became of it. Later ones must not overtake it. */
+  /** The oldest request, or `undefined` until the watch reports that the handled one has changed. Later ones must not overtake it. */
   get request(): StoredRequest | undefined {
     const [oldest] = requestsAmong(this.#name, this.#keys.entries.values());
     const isHandled = oldest?.kv.key === this.#handled?.key && oldest?.kv.modRevision === this.#handled?.modRevision;

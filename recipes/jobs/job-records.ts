@@ -7,12 +7,12 @@
 //   <name>//job/control/slots/   requests for past slots; see job-requests.ts
 //   <name>//job/instances/       leased keys of the instances that have had to restart; see restart-marker.ts
 
-import { fieldsOf, parseFields } from "../../lib/text/json-fields.ts";
+import { fieldsOf, parseFields, toDate } from "../../lib/text/json-fields.ts";
 import { jobFailingChannel, jobRunChannel } from "../diagnostics.ts";
 import { type Authorship, statedUser } from "../internal/authorship.ts";
 import { identifyError } from "../internal/describe-failure.ts";
 import { jobPrefix } from "../ownership/contenders.ts";
-import { toCount, toDate } from "./schedule-record.ts";
+import { toCount } from "./schedule-record.ts";
 import type { PausePeriod } from "./slot-cursor.ts";
 
 export const historyKey = (name: string): string => `${jobPrefix(name)}history`;

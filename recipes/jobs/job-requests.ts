@@ -2,11 +2,11 @@
 // milliseconds, so equal requests share a key and different ones never do. Its value says which slot is next. The write
 // that starts a slot advances that, or deletes the key.
 
-import { parseFields } from "../../lib/text/json-fields.ts";
+import { parseFields, toDate } from "../../lib/text/json-fields.ts";
 import { type KeyValue, type Op, op } from "../../sdk/index.ts";
 import { decodeOrder } from "../internal/order.ts";
 import { type JobOrder, type JobRequestRef, requestKey, slotsPrefix } from "./job-records.ts";
-import { slotsAfter, toCount, toDate } from "./schedule-record.ts";
+import { slotsAfter, toCount } from "./schedule-record.ts";
 
 /** A request for a run, or for past slots, that has a run left to start. */
 export interface JobRequest extends JobOrder, JobRequestRef {

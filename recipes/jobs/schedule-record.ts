@@ -1,5 +1,6 @@
 // The values of a schedule's keys. Its own key has one flat JSON object with the last run and the pattern in effect.
 
+import { toDate } from "../../lib/text/json-fields.ts";
 import { createCron } from "./slot-cursor.ts";
 
 /** The stored record of a run. */
@@ -131,6 +132,3 @@ function parseObject(text = "{}"): { readonly [field: string]: unknown } {
 
 export const toCount = (value: unknown): number | undefined =>
   typeof value === "number" && Number.isSafeInteger(value) && value > 0 ? value : undefined;
-
-export const toDate = (value: unknown): Date | undefined =>
-  typeof value === "string" && !Number.isNaN(Date.parse(value)) ? new Date(value) : undefined;

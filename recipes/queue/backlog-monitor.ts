@@ -39,13 +39,14 @@ export async function readWaitingItems(
   layout: QueueLayout,
   signal: AbortSignal | undefined,
 ): Promise<WaitingItems> {
-  const { delayed, delayedStart } = layout;
-  const read = client.txn().then(
-    op.keys({ prefix: delayedStart(dueImmediately) }, { limit: 1 }),
-    // "0" is the byte after "/".
-    op.keys({ from: delayedStart(dueImmediately + 1), to: `${delayed.slice(0, -1)}0` }, { limit: 1 }),
-    op.keys(layout.pause),
-  );
+  const { delayedStart } = layout;
+  const read = client
+    .txn()
+    .then(
+      op.keys({ prefix: delayedStart(dueImmediately) }, { limit: 1 }),
+      op.keys(layout.notDueAt(dueImmediately), { limit: 1 }),
+      op.keys(layout.pause),
+    );
   const { responses, revision } = await read.commit({ signal });
   const [immediate = [], later = [], pauses = []] = responses;
   // Only a worker that asks for an item requeues these, and there may be none.
