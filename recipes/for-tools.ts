@@ -70,6 +70,7 @@ export { longWaitMs } from "./queue/backlog-monitor.ts";
 export { entryStates } from "./queue/listing.ts";
 export { formatDestination } from "./registry/calls/destination.ts";
 export { ServiceForwarder } from "./registry/calls/service-forwarder.ts";
+export { sendRequest as sendInstanceRequest } from "./registry/catalog/drain.ts";
 export { inspectLeasedInstances, type LeasedInstance } from "./registry/catalog/inspection.ts";
 export type { MergedInstance } from "./registry/catalog/service-instance.ts";
 export { ProbeAllowList } from "./registry/persistent/allow-list.ts";

@@ -4,7 +4,15 @@
 // the endpoint key as soon as it is written. The process confirms by rewriting or deleting the key.
 
 import type { Timer } from "../../../lib/time/clock.ts";
-import { bytesCodec, type CallOptions, type Client, compare, type KeyValue, op } from "../../../sdk/index.ts";
+import {
+  bytesCodec,
+  type CallOptions,
+  type Client,
+  compare,
+  type KeyValue,
+  op,
+  QuorateError,
+} from "../../../sdk/index.ts";
 import { withOutcome } from "../../errors.ts";
 import { cleanupTimeoutMs, retry, waitForCluster } from "../../internal/waiting.ts";
 import {
@@ -15,7 +23,7 @@ import {
   readEndpoint,
 } from "../records/endpoint-record.ts";
 import { readGoZero } from "../records/go-zero.ts";
-import { changeState, type PersistentState } from "../records/persistent-store.ts";
+import { changeState, type PersistentState, type StoredState } from "../records/persistent-store.ts";
 import { encodeState, persistentKey, readPersistent, readStatus, statusKey } from "../records/state-record.ts";
 import type { ServiceInstance } from "./service-instance.ts";
 
@@ -44,6 +52,11 @@ export type InstanceRef = Pick<ServiceInstance, "service" | "key" | "address" | 
 export type InstanceRequest =
   { readonly ask: "drain" | "resume" } | { readonly ask: "weight"; readonly weight: number };
 
+export interface InstanceRequestOptions extends CallOptions {
+  /** The `revision` of the instance that the caller has seen. The request fails with `CONFLICT` instead of changing another. */
+  readonly revision?: bigint | undefined;
+}
+
 /** Lease TTL of a resume request for a process that has no key. */
 const messageTtl = "10s";
 
@@ -52,14 +65,14 @@ export async function sendRequest(
   client: Client,
   instance: InstanceRef,
   request: InstanceRequest,
-  { signal, timeout }: CallOptions,
+  { signal, timeout, revision }: InstanceRequestOptions,
 ): Promise<InstanceRequestResult> {
   checkedService(instance.service);
   const subject = `the instance ${instance.address} of ${instance.service}`;
   return waitForCluster(client, subject, { signal, timeout }, async (deadline) => {
     // Without a timeout, the cluster gets the default time, but a process that does not respond gets less.
     let timer: Timer | undefined;
-    const exchange = new Exchange(client, instance, request, deadline.signal, () => {
+    const exchange = new Exchange(client, { ...instance, revision }, request, deadline.signal, () => {
       if (timeout === undefined) timer ??= client.clock.setTimer(cleanupTimeoutMs, () => deadline.end(), { ref: true });
     });
     try {
@@ -79,6 +92,8 @@ export async function sendRequest(
 /** What to do after a step: `read` the keys again at once, or `wait` until one of them changes. */
 type Step = InstanceRequestResult | "read" | "wait";
 
+type Target = InstanceRef & Pick<InstanceRequestOptions, "revision">;
+
 /**
  * One request. Each step is decided from the current keys, so a request that the process overwrote before it saw it is
  * written again, and a lost response does no harm.
@@ -87,14 +102,14 @@ class Exchange {
   /** Whether only the process is left to act. */
   isWaiting = false;
   readonly #client: Client;
-  readonly #instance: InstanceRef;
+  readonly #instance: Target;
   readonly #request: InstanceRequest;
   readonly #signal: AbortSignal;
   readonly #onWaiting: () => void;
   #hasWritten = false;
   #messageLeaseId: bigint | undefined;
 
-  constructor(client: Client, ref: InstanceRef, request: InstanceRequest, signal: AbortSignal, onWaiting: () => void) {
+  constructor(client: Client, ref: Target, request: InstanceRequest, signal: AbortSignal, onWaiting: () => void) {
     this.#client = client;
     this.#instance = ref;
     this.#request = request;
@@ -142,8 +157,11 @@ class Exchange {
         ? { weight: request.weight }
         : { isDrained: request.ask === "drain", drainReason: undefined };
     let isFound = false;
-    const change = ({ record, heartbeats }: PersistentState): PersistentState => {
+    const key = persistentKey(this.#client, this.#instance.service, id);
+    const change = ({ record, heartbeats, keys }: StoredState): PersistentState => {
       isFound = record !== undefined && record.instanceId === this.#instance.registrationId;
+      // After a lost response, the request may find its own effect.
+      if (isFound && record!.isDrained) this.#checkRevision(keys.get(key)!.modRevision);
       return { record: isFound ? { ...record!, ...fields } : record, heartbeats };
     };
     await changeState(this.#client, { service: this.#instance.service, id }, change, { signal: this.#signal });
@@ -212,6 +230,7 @@ class Exchange {
   async #requestResume(id: string): Promise<Step> {
     const { key, address } = this.#instance;
     const signal = this.#signal;
+    this.#checkRevision(0n);
     this.#messageLeaseId ??= (await this.#client.lease.grant({ ttl: messageTtl, signal })).id;
     const instance = { id, epoch: 0, version: 0, weight: 0, place: undefined, since: undefined } as const;
     const record = JSON.parse(encodeEndpoint(address, undefined, { ...instance, state: "leaving", ask: "resume" }));
@@ -229,8 +248,17 @@ class Exchange {
     return encodeEndpoint(address, metadata, { ...(instance ?? unknown), version: 0, state, ...this.#request });
   }
 
+  /** Precedes each write, which is conditional on `modRevision`. */
+  #checkRevision(modRevision: bigint): void {
+    const { revision = modRevision, address } = this.#instance;
+    if (revision === modRevision) return;
+    const cause = "the instance has changed since it was shown; review it, and try again";
+    throw new QuorateError("CONFLICT", `failed to ${this.#request.ask} ${address}: ${cause}`);
+  }
+
   /** Overwrites the key if it is unchanged. */
   async #replace({ key, modRevision, leaseId }: KeyValue<Uint8Array>, text: string): Promise<Step> {
+    this.#checkRevision(modRevision);
     const put = op.put(key, text, leaseId === 0n ? {} : { leaseId });
     const txn = this.#client.txn().if(compare(key).modRevision("==", modRevision)).then(put);
     this.#hasWritten = (await txn.commit({ signal: this.#signal })).succeeded || this.#hasWritten;

@@ -47,7 +47,11 @@ const instanceSchemaOf = ({ servicePrefix }: Client) =>
       key: z.string(),
       address: z.string(),
       instanceId: z.string().optional(),
-      revision: z.string().optional(),
+      revision: z
+        .string()
+        .regex(/^\d{1,19}$/)
+        .transform(BigInt)
+        .optional(),
     })
     .refine(({ service, key }) => key.startsWith(`${servicePrefix}${service}/`), {
       path: ["key"],
@@ -102,27 +106,28 @@ export const serviceRoutes: readonly Route[] = [
 
 /** Builds a drain or resume route. */
 function drainRoute(path: string, work: "drain" | "resume"): Route {
-  const readRequest = async ({ client, body, signal }: RequestContext) => {
+  const readRequest = ({ client, body }: RequestContext) => {
     const { instanceId: registrationId, revision, ...place } = validate(instanceSchemaOf(client), body);
-    const instances = await new Registry(client).inspect(place.service, { signal, timeout: "10s" });
-    const current = instances.find((one) => one.key === place.key && one.registrationId === registrationId);
-    return { instance: { ...place, registrationId }, revision, current };
+    return { instance: { ...place, registrationId }, revision };
   };
   return {
     method: "POST",
     path,
     async write(context): Promise<DrainResponse> {
-      const { instance, revision, current } = await readRequest(context);
+      const { client, clock, signal } = context;
+      const { instance, revision } = readRequest(context);
+      using pooled = await acquireViewOf(client, instance.service, clock);
       // It may have been resumed and drained again, for a reason that the user has not seen.
-      if (revision !== undefined && current?.state === "drained" && current.revision.toString() !== revision) {
-        const cause = "the instance has changed since it was shown; review it, and resume it again";
-        throw new ApiError("CONFLICT", `failed to ${work} ${instance.address}: ${cause}`);
-      }
-      using pooled = await acquireViewOf(context.client, instance.service, context.clock);
-      return { result: await pooled.view.request(work, instance, context.signal) };
+      const options = { revision: work === "resume" ? revision : undefined, signal };
+      return { result: await pooled.view.request(work, instance, options) };
     },
     async findOutcome(context): Promise<DrainResponse | undefined> {
-      const { instance, current } = await readRequest(context);
+      const { client, signal } = context;
+      const { instance } = readRequest(context);
+      const instances = await new Registry(client).inspect(instance.service, { signal, timeout: "10s" });
+      const current = instances.find(
+        (one) => one.key === instance.key && one.registrationId === instance.registrationId,
+      );
       if (current === undefined)
         return work === "drain" && instance.registrationId === undefined ? { result: "removed" } : undefined;
       const isDone = work === "drain" ? current.state === "drained" : current.state === "listed";

@@ -9,6 +9,7 @@ import {
   inspectLeasedInstances,
   type LeasedInstance,
   Registry,
+  sendInstanceRequest,
 } from "../../../recipes/for-tools.ts";
 import { isDenied } from "../../../sdk/for-recipes.ts";
 import type { Client } from "../../../sdk/index.ts";
@@ -93,13 +94,13 @@ export class ServiceView implements PooledView {
     return result;
   }
 
-  /** Drains or resumes an instance. */
+  /** Drains or resumes an instance, unless it has changed since `revision`. */
   async request(
-    action: "drain" | "resume",
+    ask: "drain" | "resume",
     instance: InstanceRef,
-    signal: AbortSignal,
+    options: { readonly revision: bigint | undefined; readonly signal: AbortSignal },
   ): Promise<InstanceRequestResult> {
-    const result = await this.#registry[action](instance, { signal });
+    const result = await sendInstanceRequest(this.#registry.client, instance, { ask }, options);
     this.#inspections.delete(instance.service);
     this.#notify([instance.service]);
     return result;
