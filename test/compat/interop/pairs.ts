@@ -193,6 +193,17 @@ async function theyTake(client: Client, peer: Peer): Promise<void> {
   await queue.add("first", { priority: 1 });
   const taken = [await peer.ask("dequeue", queue.name), await peer.ask("dequeue", queue.name)];
   assert.deepEqual([...taken, await peer.ask("dequeue", queue.name)], ["first", "b", "c"]);
+
+  // Go ignores a pause, and takes neither its record nor a dead letter for an item.
+  await queue.add("dead");
+  await (await queue.take()).deadLetter("refused");
+  await queue.pause();
+  await queue.add("d");
+  assert.equal(await peer.ask("dequeue", queue.name), "d");
+  const retried = peer.ask("dequeue", queue.name);
+  await queue.deadLetters.retryAll();
+  assert.equal(await retried, "dead");
+  assert.equal(await queue.resume(), true);
 }
 
 async function weTake(client: Client, peer: Peer, keyLayout: "prefix" | "go"): Promise<void> {

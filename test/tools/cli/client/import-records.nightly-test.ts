@@ -159,7 +159,10 @@ test("the leased keys of recipes are not imported without their leases", async (
   await queue.addAll(["done", "held"], { id: (value) => value });
   await (await queue.take()).done();
   await using _item = await queue.take();
-  await client.kv.put("go/694d7a3c2b1e0f05", "", { leaseId: (await client.lease.grant({ ttl: "60s" })).id });
+  const { id: leaseId } = await client.lease.grant({ ttl: "60s" });
+  // The key of a Go client's lock, and the turn of a contending writer.
+  for (const key of ["go/694d7a3c2b1e0f05", `counter/receipts/turns/${leaseId.toString(16)}-0123456789abcdef`])
+    await client.kv.put(key, "", { leaseId });
 
   const leased = (await source.exportAll()).split("\n").filter((line) => line.endsWith('"leased":"yes"}'));
   assert(leased.length >= 10);
