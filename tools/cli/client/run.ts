@@ -77,7 +77,7 @@ async function runCommand(
   } catch (error) {
     const reason = error instanceof CommandError ? error.cause : error;
     const isDenied = reason instanceof AuthError && reason.code === "PERMISSION_DENIED";
-    const declaration = isDenied ? permissionAdvice(command.name, args.slice(0, dashAt)) : undefined;
+    const declaration = isDenied ? permissionAdvice(command.uses, args.slice(0, dashAt)) : undefined;
     if (declaration !== undefined)
       throw new CommandError(`${messageOf(error)}\n${declaration}`, exitStatus.error, { cause: error });
     const explain = (cause: unknown): unknown => withConnectionAdvice(cause, context, explicit, local);

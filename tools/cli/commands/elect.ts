@@ -16,6 +16,7 @@ export const commands: readonly Command[] = [
   {
     name: "elect",
     usage: "<name> [proposal]",
+    uses: { declaredIn: ["elections"] },
     summary: "Campaigns in a leader election and leads until interrupted",
     flags: [flag.boolean("listen", "Observe the leader instead of campaigning", "false", { short: "l" })],
     run,

@@ -5,7 +5,7 @@ import type { Command } from "../client/command.ts";
 import { badArguments, CommandError, exitStatus, SilentExit } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";
 import { adviceWithFlags, printFindings, withFlags } from "../client/diagnosis-output.ts";
-import { permissionAdvice } from "../client/permission-advice.ts";
+import { permissionAdvice, type RecipeUse } from "../client/permission-advice.ts";
 import { flag } from "../flag.ts";
 
 /** Rethrows `error`, suggesting `quorate doctor` if the cluster is unreachable. */
@@ -17,8 +17,18 @@ function suggestDoctor(context: CommandContext, error: unknown): never {
   });
 }
 
+/** A lease has no name that an application could declare. */
+const uses: { readonly [kind in Kind]?: RecipeUse } = {
+  lock: { declaredIn: ["locks"], isReadOnly: true },
+  election: { declaredIn: ["elections"], isReadOnly: true },
+  queue: { declaredIn: ["queues"], isReadOnly: true },
+  shards: { declaredIn: ["calls-shards"], isReadOnly: true },
+  service: { declaredIn: ["calls"], isReadOnly: true },
+};
+
 const explainCommand = (kind: Kind, summary: string): Command => ({
   name: `explain ${kind}`,
+  uses: uses[kind],
   usage: kind === "lease" ? "<id>" : "<name>",
   summary,
   isExperimental: true,
@@ -36,8 +46,7 @@ const explainCommand = (kind: Kind, summary: string): Command => ({
       .catch((error: unknown) => suggestDoctor(context, error));
     const findings = withFlags(context, found.findings);
     await printFindings(context, findings, { kind: "explanation", explanation: { ...found, findings } });
-    const declaration =
-      findings.some(({ code }) => code === "name.denied") && permissionAdvice(`explain ${kind}`, [name]);
+    const declaration = findings.some(({ code }) => code === "name.denied") && permissionAdvice(uses[kind], [name]);
     if (declaration) context.warn(declaration);
     if (!found.isThere) throw new SilentExit(1);
   },

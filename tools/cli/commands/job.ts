@@ -1,12 +1,11 @@
 // `job list|show|run|withdraw|pause|resume|delete`: shows and steers schedules and singletons.
 
 import { listJobs } from "../../../recipes/for-tools.ts";
-import { isDenied } from "../../../sdk/for-recipes.ts";
 import { scanJobs } from "../../console/live/job-scan.ts";
 import type { Command } from "../client/command.ts";
 import { CommandError } from "../client/command-error.ts";
-import type { CommandContext } from "../client/context.ts";
 import { orderFlags, orderOf } from "../client/order-flags.ts";
+import { listReadable } from "../client/readable-list.ts";
 import { needsSupport, onJob, report } from "../job/order.ts";
 import { run, withdraw } from "../job/requests.ts";
 import { jobJson, jobTable, jobText, requestText } from "../printers/jobs.ts";
@@ -21,28 +20,24 @@ const list: Command = {
     "A singleton that has never failed or returned is listed only while it has an instance or a pause.",
   async run(context) {
     context.expectAtMost(1, "job list takes at most a prefix");
-    const { jobs, isTruncated } = await listReadable(context, context.args[0] ?? "");
+    const [startsWith = ""] = context.args;
+    const found = await listReadable(context, "jobs", {
+      all: (client) => listJobs(client, { startsWith, ...context.callOptions }),
+      readable: scanJobs,
+    });
+    const jobs = found.jobs.filter(({ name }) => name.startsWith(startsWith));
     await print(context, jobs.map(jobJson), () => jobTable(jobs, Date.now()));
-    if (isTruncated) context.warn("The search skipped keys, so jobs may be missing. Pass a prefix to search fewer.");
+    if (found.isTruncated)
+      context.warn("The search skipped keys, so jobs may be missing. Pass a prefix to search fewer.");
   },
 };
 
-/** An application's role covers the names of its jobs, but no prefix that they share. */
-async function listReadable(context: CommandContext, startsWith: string): ReturnType<typeof listJobs> {
-  const client = await context.client();
-  try {
-    return await listJobs(client, { startsWith, ...context.callOptions });
-  } catch (error) {
-    const user = isDenied(error) ? await client.readStatedUser() : undefined;
-    if (user === undefined) throw error;
-    const { jobs, isTruncated } = await scanJobs(client, user, new AbortController().signal);
-    context.warn(`Listing only the jobs that user ${user} may read.`);
-    return { jobs: jobs.filter(({ name }) => name.startsWith(startsWith)), isTruncated };
-  }
-}
-
 const show = onJob(
-  { name: "job show", summary: "Shows the instances, the pause, the requests and the last ten results of a job" },
+  {
+    name: "job show",
+    summary: "Shows the instances, the pause, the requests and the last ten results of a job",
+    isReadOnly: true,
+  },
   async (context, handle) => {
     const { name } = handle;
     const job = await handle.inspect(context.callOptions);

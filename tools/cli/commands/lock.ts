@@ -17,6 +17,7 @@ export const commands: readonly Command[] = [
   {
     name: "lock",
     usage: "<name> [-- command args...]",
+    uses: { declaredIn: ["locks"] },
     summary: "Acquires a lock and holds it until interrupted, or while a command runs",
     details:
       "The command receives the lock key in ETCD_LOCK_KEY and the fencing token in ETCD_LOCK_REV. The lock is " +

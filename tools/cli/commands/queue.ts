@@ -2,15 +2,15 @@
 
 import { shellQuote } from "../../../lib/text/shell-quote.ts";
 import { entryStates, listQueues, type Queue } from "../../../recipes/for-tools.ts";
-import { isDenied } from "../../../sdk/for-recipes.ts";
 import { openQueue, readQueueStatus, toItemRows, toQueueRow } from "../../console/live/queue-rows.ts";
-import { scanQueues } from "../../console/live/queue-scan.ts";
-import type { ItemRow, QueueRow, QueueStatus } from "../../console/shared/queues.ts";
+import { type QueueScan, scanQueues } from "../../console/live/queue-scan.ts";
+import type { ItemRow, QueueStatus } from "../../console/shared/queues.ts";
 import type { Command } from "../client/command.ts";
 import { badArguments, CommandError } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";
 import { orderFlags, orderOf } from "../client/order-flags.ts";
 import { confirm } from "../client/prompt.ts";
+import { listReadable } from "../client/readable-list.ts";
 import { onStop } from "../client/until-signal.ts";
 import { flag } from "../flag.ts";
 import { itemTable, itemText, queueTable, queueText } from "../printers/queues.ts";
@@ -26,29 +26,20 @@ const list: Command = {
   details: "A user who may not read the whole prefix, or without one all keys, gets the queues that their roles cover.",
   async run(context) {
     context.expectAtMost(1, "queue list takes at most a prefix");
-    const { queues, isTruncated } = await listReadable(context, context.args[0] ?? "");
+    const [startsWith = ""] = context.args;
+    const found = await listReadable<Omit<QueueScan, "shards">>(context, "queues", {
+      async all(client) {
+        const { queues, isTruncated } = await listQueues(client, { startsWith, ...context.callOptions });
+        return { queues: queues.map(toQueueRow), isTruncated };
+      },
+      readable: scanQueues,
+    });
+    const queues = found.queues.filter(({ name }) => name.startsWith(startsWith));
     await print(context, queues, () => queueTable(queues));
-    if (isTruncated) context.warn("The search skipped keys, so queues may be missing. Pass a prefix to search fewer.");
+    if (found.isTruncated)
+      context.warn("The search skipped keys, so queues may be missing. Pass a prefix to search fewer.");
   },
 };
-
-/** An application's role covers the names of its queues, but no prefix that they share. */
-async function listReadable(
-  context: CommandContext,
-  startsWith: string,
-): Promise<{ readonly queues: readonly QueueRow[]; readonly isTruncated: boolean }> {
-  const client = await context.client();
-  try {
-    const { queues, isTruncated } = await listQueues(client, { startsWith, ...context.callOptions });
-    return { queues: queues.map(toQueueRow), isTruncated };
-  } catch (error) {
-    const user = isDenied(error) ? await client.readStatedUser() : undefined;
-    if (user === undefined) throw error;
-    const { queues, isTruncated } = await scanQueues(client, user, new AbortController().signal);
-    context.warn(`Listing only the queues that user ${user} may read.`);
-    return { queues: queues.filter(({ name }) => name.startsWith(startsWith)), isTruncated };
-  }
-}
 
 /** Checks the arguments of a command that takes the name of a queue, and up to `max` arguments in all. */
 function nameOf(context: CommandContext, command: string, max: 1 | 2): string {
@@ -75,6 +66,7 @@ async function openExisting(
 const show: Command = {
   name: "queue show",
   usage: "<name> [id]",
+  uses: { declaredIn: ["queues"], isReadOnly: true },
   summary: "Shows the item counts and the pause of a queue, or one item with its whole payload and error",
   details: "Exits with status 1 if the queue or the item does not exist.",
   async run(context) {
@@ -96,6 +88,7 @@ const itemError = (verb: string, name: string, id: string, cause: string): Comma
 const items: Command = {
   name: "queue items",
   usage: "<name>",
+  uses: { declaredIn: ["queues"], isReadOnly: true },
   summary: "Lists the items of a queue, with their payloads, times, failures and errors",
   details:
     "A terminal gets the start of long payloads and errors; queue show prints them whole. In JSON, a payload that is " +
@@ -178,6 +171,7 @@ async function clearDeadLetters(context: CommandContext, verb: keyof typeof outc
 const retry: Command = {
   name: "queue retry",
   usage: "<name> [id]",
+  uses: { declaredIn: ["queues"] },
   summary: "Requeues one dead letter of a queue, or all",
   details:
     "Each item gets all of its attempts again. An item that fails again while the command runs stays a dead letter. " +
@@ -189,6 +183,7 @@ const retry: Command = {
 const discard: Command = {
   name: "queue discard",
   usage: "<name> [id]",
+  uses: { declaredIn: ["queues"] },
   summary: "Deletes one dead letter of a queue, or all",
   details: "Exits with status 1 if the queue or the dead letter does not exist.",
   flags: [
@@ -201,6 +196,7 @@ const discard: Command = {
 const pause: Command = {
   name: "queue pause",
   usage: "<name>",
+  uses: { declaredIn: ["queues"] },
   summary: "Pauses a queue until it is resumed, also across deploys",
   details: `Running items finish, and items can still be added. ${blindSpot} It then fails, and names that consumer.`,
   flags: [
@@ -221,6 +217,7 @@ const pause: Command = {
 const resume: Command = {
   name: "queue resume",
   usage: "<name>",
+  uses: { declaredIn: ["queues"] },
   summary: "Ends the pause of a queue",
   async run(context) {
     const name = nameOf(context, "queue resume", 1);

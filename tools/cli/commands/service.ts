@@ -39,6 +39,7 @@ import { summarizeServices } from "../service/summary.ts";
 const list: Command = {
   name: "service list",
   usage: "[prefix]",
+  uses: { declaredIn: ["catalog"], isReadOnly: true },
   summary: "Lists the services that have instances",
   details:
     "Prints a table on a terminal and JSON otherwise; -w simple prints only the names. [prefix], such as shop/, " +
@@ -60,6 +61,7 @@ const list: Command = {
 const show: Command = {
   name: "service show",
   usage: "<name>",
+  uses: { declaredIn: ["calls"], isReadOnly: true },
   summary: "Shows the instances of a service, their health, and its callers",
   details: "Prints a table on a terminal and JSON otherwise; -w simple prints only the addresses that receive traffic.",
   async run(context) {
@@ -101,6 +103,7 @@ async function print(context: CommandContext, result: Printable): Promise<void> 
 const register: Command = {
   name: "service register",
   usage: "<name> [-- program args...]",
+  uses: { declaredIn: ["registers"] },
   summary: "Registers a service instance until interrupted, or while a program runs",
   details:
     "With a program: on SIGTERM, SIGINT or SIGQUIT, deregisters the instance, waits for --drain-delay, and then " +

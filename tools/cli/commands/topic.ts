@@ -11,6 +11,7 @@ export const commands: readonly Command[] = [
   {
     name: "topic skip",
     usage: "<topic> <reader>",
+    uses: { declaredIn: ["topics"] },
     summary: "Moves a named reader past the messages that have expired, or past one message",
     details:
       "The reader's error gives this command. The reader continues when it is started or asked for a message again. " +

@@ -59,6 +59,7 @@ export interface ConfigCommand extends Omit<Command, "run"> {
 
 /** Declares a command whose first argument is the name of a configuration. */
 export const configCommand = ({ maxArguments = 1, run, ...description }: ConfigCommand): Command => ({
+  uses: { declaredIn: ["config-releases"] },
   ...description,
   async run(context) {
     const [name] = context.args;

@@ -73,6 +73,7 @@ async function connectAndSubscribe(
 const render = configCommand({
   name: "config render",
   usage: "<name>",
+  uses: { declaredIn: ["config"] },
   summary: "Renders a template to a file, and runs a reload command if the file changed",
   details:
     "The template is Mustache without HTML escaping, and a missing value is an error. The file is replaced " +
@@ -157,6 +158,7 @@ function orInvalid<T>(action: string, work: () => T): T {
 const exec = configCommand({
   name: "config exec",
   usage: "<name> -- <program> [args...]",
+  uses: { declaredIn: ["config"] },
   summary: "Runs a program with the configuration in its environment",
   details:
     "The value at http.timeoutMs becomes APP_HTTP__TIMEOUT_MS. Forwards signals, and exits with the status of the " +

@@ -17,10 +17,12 @@ import {
   requirePath,
   valueAt,
 } from "../../../recipes/for-tools.ts";
+import { scanConfigs } from "../../console/live/config-scan.ts";
 import type { Command } from "../client/command.ts";
 import { badArguments, CommandError, exitStatus } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";
 import { readText } from "../client/read-input.ts";
+import { listReadable } from "../client/readable-list.ts";
 import { flag } from "../flag.ts";
 import { escapeControls, print, table } from "../printers/report.ts";
 import { configCommand, keysFlag, readCount, readKeys, readPaths, toCommandError } from "./arguments.ts";
@@ -94,11 +96,15 @@ const list: Command = {
   usage: "[prefix]",
   summary: "Lists the configurations that have releases",
   details:
-    "Without [prefix] it scans the whole keyspace, so pass one, such as releases/, if the cluster holds much data.",
+    "Without [prefix] it scans the whole keyspace, so pass one, such as releases/, if the cluster holds much data. " +
+    "A user who may not read the whole prefix gets the configurations that their roles may publish.",
   async run(context) {
     context.expectAtMost(1, "config list takes at most a prefix");
     const [prefix = ""] = context.args;
-    const configs = await listConfigs(await context.client(), { prefix, ...context.callOptions }).catch((error) => {
+    const configs = await listReadable(context, "configurations", {
+      all: (client) => listConfigs(client, { prefix, ...context.callOptions }),
+      readable: (client, user, signal) => scanConfigs(client, user, prefix, signal),
+    }).catch((error) => {
       throw toCommandError(error);
     });
     const rows = configs.map(({ name, stable, canary }) => {
@@ -114,6 +120,7 @@ const list: Command = {
 const get = configCommand({
   name: "config get",
   usage: "<name> [path]",
+  uses: { declaredIn: ["config-releases"], isReadOnly: true },
   summary: "Prints the values of a release, or the value at a path",
   details:
     "Prints YAML on a terminal and JSON otherwise. Secrets are printed as ***, which config publish replaces with the " +
@@ -157,6 +164,7 @@ const get = configCommand({
 const diff = configCommand({
   name: "config diff",
   usage: "<name> [file]",
+  uses: { declaredIn: ["config-releases"], isReadOnly: true },
   summary: "Compares a file, a version or another environment with the stable release",
   details:
     "[file] is JSON or YAML; - reads stdin. A file is also validated as config publish would, and the exit status is 3 " +
@@ -202,6 +210,7 @@ const diff = configCommand({
 const history = configCommand({
   name: "config history",
   usage: "<name>",
+  uses: { declaredIn: ["config-releases"], isReadOnly: true },
   summary: "Lists the releases of a configuration, newest first",
   details:
     "The author is the user that the server has recorded, followed by any --author. It is marked as stated if only " +
@@ -219,6 +228,7 @@ const history = configCommand({
 const status = configCommand({
   name: "config status",
   usage: "<name>",
+  uses: { declaredIn: ["config-releases"], isReadOnly: true },
   summary: "Shows the rollout of a configuration and the state of each instance",
   details: "If a rollout is unfinished, prints the command that finishes it. In JSON, that is the field next.",
   async run(context, name) {

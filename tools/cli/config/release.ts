@@ -306,6 +306,8 @@ const unset = configCommand({
 
 const copy = configCommand({
   name: "config copy",
+  // A denial may concern either configuration, and the cluster of another context.
+  uses: undefined,
   usage: "<name>",
   summary: "Publishes a release of another environment in this one",
   details:

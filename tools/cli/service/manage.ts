@@ -76,6 +76,7 @@ async function request(
 const drain: Command = {
   name: "service drain",
   usage: "<name> <instance>",
+  uses: { declaredIn: ["registers"] },
   summary: "Stops traffic to an instance without stopping its process",
   details: `${instanceHelp} The drain lasts until service resume, or until the process restarts.`,
   async run(context) {
@@ -87,6 +88,7 @@ const drain: Command = {
 const resume: Command = {
   name: "service resume",
   usage: "<name> <instance>",
+  uses: { declaredIn: ["registers"] },
   summary: "Resumes traffic to a drained instance",
   details: `${instanceHelp} An unhealthy instance receives traffic once its checks pass.`,
   async run(context) {
@@ -100,6 +102,7 @@ const resume: Command = {
 const setWeight: Command = {
   name: "service set-weight",
   usage: "<name> <instance> <weight>",
+  uses: { declaredIn: ["registers"] },
   summary: "Sets the load balancing weight of an instance",
   details: `${instanceHelp} A process keeps the weight until it restarts.`,
   async run(context) {
@@ -114,6 +117,7 @@ const setWeight: Command = {
 const addPersistent: Command = {
   name: "service add-persistent",
   usage: "<name>",
+  uses: { declaredIn: ["registers"] },
   summary: "Adds or replaces a persistent instance, such as a database",
   details:
     "The instance stays registered until service delete-persistent. With checks, it receives traffic only while all of them " +
@@ -144,6 +148,7 @@ const addPersistent: Command = {
 const deletePersistent: Command = {
   name: "service delete-persistent",
   usage: "<name> <instance>",
+  uses: { declaredIn: ["registers"] },
   summary: "Deletes a persistent instance",
   details: "<instance> is an address or ID, as shown by service show.",
   async run(context) {

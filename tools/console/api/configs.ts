@@ -18,7 +18,7 @@ import type { RequestContext, Route } from "../http/routes.ts";
 import { nonEmptyString, validate } from "../http/validate.ts";
 import { findSharedPrefix } from "../keys/shared-prefix.ts";
 import { maxYamlLength } from "../keys/yaml-value.ts";
-import { readablePrefixes } from "../rbac/readable-roots.ts";
+import { type ConfigSummary, scanConfigs } from "../live/config-scan.ts";
 import type {
   ConfigDetail,
   ConfigDiff,
@@ -258,25 +258,18 @@ const readQuery = <T>({ query }: RequestContext, schema: z.ZodType<T>): T =>
 async function list({ client, user, query, signal }: RequestContext): Promise<ConfigList> {
   const prefix = query.get("prefix") ?? "";
   try {
-    return { configs: await listRows(client, prefix, signal), isPartial: false };
+    return { configs: (await listConfigs(client, { prefix, timeout, signal })).map(toConfigRow), isPartial: false };
   } catch (error) {
     if (!isDenied(error) || user === undefined) throw error;
   }
-  const configs = [];
-  for (const root of await readablePrefixes(client, user, signal)) {
-    if (root.startsWith(prefix)) configs.push(...(await listRows(client, root, signal)));
-  }
-  return { configs, isPartial: true };
+  return { configs: (await scanConfigs(client, user, prefix, signal)).map(toConfigRow), isPartial: true };
 }
 
-async function listRows(client: Client, prefix: string, signal: AbortSignal): Promise<ConfigRow[]> {
-  const configs = await listConfigs(client, { prefix, timeout, signal });
-  return configs.map(({ name, stable, canary }) => ({
-    name,
-    stable: stable && rowOf(stable),
-    canary: canary && rowOf(canary),
-  }));
-}
+const toConfigRow = ({ name, stable, canary }: ConfigSummary): ConfigRow => ({
+  name,
+  stable: stable && rowOf(stable),
+  canary: canary && rowOf(canary),
+});
 
 /** `toJSON` returns `null` for a malformed time. */
 const rowOf = ({ publishedAt, user, isUserVerified, ...release }: ReleaseInfo): ReleaseRow => ({

@@ -1,7 +1,7 @@
 // Follows the advice of each denied command: its line, added to the application's file, must be enough.
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { Queue } from "../../../../recipes/index.ts";
+import { ConfigReleases, Queue } from "../../../../recipes/index.ts";
 import { clientOptionsFromEnv, connect } from "../../../../sdk/index.ts";
 import { startTestServer } from "../../../../server/testing/index.ts";
 import { tempDir } from "../../../support/temp-dir.ts";
@@ -54,4 +54,21 @@ test("a denied command names the line that its application lacks", async (t) => 
   const { stdout } = await runInProcess(["doctor", "-w=simple"], { env });
   assert.match(`${stdout}`, /mails.*dead letter/, "doctor checks what the application may read");
   assert.match(`${stdout}`, /Not all queues/);
+
+  await using root = await connect({
+    endpoints: server.endpoint,
+    credentials: { username: "root", password: "secret" },
+    namespace: "prod/",
+  });
+  for (const name of ["hidden", "shown"]) await new ConfigReleases(root, name).publish({ a: 1 });
+  await apply("queues: [mails]\n    config-releases: [shown]");
+  const lists = { queue: ["mails"], config: ["shown"], job: [] };
+  for (const [word, names] of Object.entries(lists)) {
+    const list = async (...prefix: string[]) => {
+      const { stdout, stderr } = await runInProcess([word, "list", "-w=json", ...prefix], { env });
+      assert.match(stderr, /Listing only the \w+ that user prod\/api may read/);
+      return JSON.parse(`${stdout}`).map(({ name }: { name: string }) => name);
+    };
+    assert.deepEqual([await list(), await list("other")], [names, []], word);
+  }
 });

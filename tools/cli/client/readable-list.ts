@@ -1,0 +1,28 @@
+// Lists recipes for a user whose role covers their names, but no prefix that they share, as an application's role does.
+import { waitForCluster } from "../../../recipes/for-tools.ts";
+import { isDenied } from "../../../sdk/for-recipes.ts";
+import type { Client } from "../../../sdk/index.ts";
+import type { CommandContext } from "./context.ts";
+
+export interface Listing<T> {
+  /** Lists everything that the command was asked for. */
+  all(client: Client): Promise<T>;
+  /** Lists as much of it as the roles of `user` cover. */
+  readable(client: Client, user: string, signal: AbortSignal): Promise<T>;
+}
+
+/** `plural` names what is listed, such as `jobs`. */
+export async function listReadable<T>(context: CommandContext, plural: string, listing: Listing<T>): Promise<T> {
+  const client = await context.client();
+  try {
+    return await listing.all(client);
+  } catch (error) {
+    const user = isDenied(error) ? await client.readStatedUser() : undefined;
+    if (user === undefined) throw error;
+    const found = await waitForCluster(client, `the list of ${plural}`, context.callOptions, ({ signal }) =>
+      listing.readable(client, user, signal),
+    );
+    context.warn(`Listing only the ${plural} that user ${user} may read.`);
+    return found;
+  }
+}
