@@ -58,6 +58,7 @@ export { confirmRecipe, countRecords, identifyRecord } from "./inspect/stored-re
 export { describeAuthor } from "./internal/authorship.ts";
 export { isAllowed } from "./internal/denied-lease.ts";
 export { readLeases } from "./internal/read-leases.ts";
+export { recipeUses, shardsPrefix, type UseField } from "./internal/required-keys.ts";
 export { retryRead, waitForCluster } from "./internal/waiting.ts";
 export type { JobInstance, StoredJob } from "./jobs/job-info.ts";
 export { maxResults as maxJobResults } from "./jobs/job-records.ts";
@@ -106,5 +107,5 @@ export {
 export { isRegistration, type RegistryEntry, toEntry } from "./registry/records/registry-entry.ts";
 export { groupByZone, weighByShare, type ZoneGroup } from "./registry/resolver/locality.ts";
 export { killAfterMsOf } from "./session/kill-deadline.ts";
-export { type Entry, namedCount, ShardState, shardKey, shardsPrefix } from "./shards/layout.ts";
+export { type Entry, namedCount, ShardState, shardKey } from "./shards/layout.ts";
 export { skipMessages } from "./topic/topic-position.ts";

@@ -6,6 +6,7 @@ export type * as wireKv from "../proto/gen/mvccpb/kv.ts";
 export { rpcMethods } from "./admin/raw.ts";
 export { readRevisionMetadata } from "./admin/revision-metadata.ts";
 export type { RpcMethod } from "./call/methods.ts";
+export type { Access, Denial } from "./call/required-permissions.ts";
 export type { Metadata } from "./connection/connection.ts";
 export { CallFailure, grpcStatus } from "./connection/grpc-status.ts";
 export type { StreamCall, StreamHandlers } from "./connection/stream-call.ts";

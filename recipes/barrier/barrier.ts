@@ -6,6 +6,7 @@ import { type CallOptions, type Client, compare, op } from "../../sdk/index.ts";
 import { checkOptions } from "../../sdk/internal/options.ts";
 import { waitTimeoutError } from "../errors.ts";
 import { checkClient } from "../internal/check-client.ts";
+import { noteUse } from "../internal/denial-advice.ts";
 import { commitSettled } from "../internal/settled-commit.ts";
 import {
   awaitWatch,
@@ -50,6 +51,7 @@ export class Barrier {
   constructor(client: Client, name: string) {
     checkClient(client);
     this.name = checkedName(name);
+    noteUse(client, "barriers", name);
     this.#client = client;
   }
 

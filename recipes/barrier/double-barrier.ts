@@ -17,6 +17,7 @@ import {
 import { checkOptions } from "../../sdk/internal/options.ts";
 import { warn } from "../../sdk/internal/warn.ts";
 import { reasonOf } from "../errors.ts";
+import { noteUse } from "../internal/denial-advice.ts";
 import {
   anySignal,
   awaitWatch,
@@ -85,6 +86,7 @@ export class DoubleBarrier {
     this.count = options.count;
     this.#client = client;
     this.#sessions = sessionsOf(client, options.session);
+    noteUse(client, "double-barriers", name);
     this.#label = options.label;
   }
 

@@ -4,6 +4,7 @@ import { raceAbort } from "../../lib/async/abort.ts";
 import { type CallOptions, type Client, compare, op } from "../../sdk/index.ts";
 import { checkCallOptions, checkOptions, checkType } from "../../sdk/internal/options.ts";
 import { isUnconfirmed, withUnknownOutcome } from "../errors.ts";
+import { noteUse } from "../internal/denial-advice.ts";
 import { retry, type WaitDeadline, waitForCluster } from "../internal/waiting.ts";
 import type { Contender } from "../lock/acquire-within.ts";
 import type { RecipeOptions } from "../options.ts";
@@ -133,6 +134,7 @@ export class Election {
     checkOptions(options, ["session"], "Election");
     this.name = checkedName(name);
     this.#sessions = sessionsOf(client, options.session);
+    noteUse(client, "elections", name);
   }
 
   /**

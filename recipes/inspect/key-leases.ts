@@ -4,7 +4,7 @@
 import type { KeyWithLease } from "../../recipes/ownership/waiter-spec.ts";
 import { isDenied, keyIdentity, type LeaseInfo } from "../../sdk/for-recipes.ts";
 import { bytesCodec, type Client, compare, type KeyInfo, type KeyOrRange, QuorateError } from "../../sdk/index.ts";
-import { shardsPrefix } from "../shards/layout.ts";
+import { shardsPrefix } from "../internal/required-keys.ts";
 import { classifyKey } from "./key-classifier.ts";
 import { afterDirectory, restOf } from "./scan-range.ts";
 

@@ -5,12 +5,12 @@
 
 import { parseFields } from "../../lib/text/json-fields.ts";
 import { codecs } from "../config/releases/release-layout.ts";
+import { shardsPrefix } from "../internal/required-keys.ts";
 import { decodeKind, decodePeriod, jobKeys, slotsPrefix } from "../jobs/job-records.ts";
 import { decodeRecord } from "../jobs/schedule-record.ts";
 import { lenientText, parseHolder } from "../ownership/contenders.ts";
 import { readEndpoint } from "../registry/records/endpoint-record.ts";
 import { readPersistent } from "../registry/records/state-record.ts";
-import { shardsPrefix } from "../shards/layout.ts";
 
 export type RecipeKind =
   | "configuration"

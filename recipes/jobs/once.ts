@@ -19,6 +19,7 @@ import { warnFor } from "../../sdk/internal/warn.ts";
 import { isUnconfirmed, withUnknownOutcome } from "../errors.ts";
 import { keepTrying } from "../internal/background.ts";
 import { checkClient } from "../internal/check-client.ts";
+import { noteUse } from "../internal/denial-advice.ts";
 import { runCallback } from "../internal/run-callback.ts";
 import { toRunTimeoutMs } from "../internal/run-monitor.ts";
 import {
@@ -91,6 +92,7 @@ export async function runOnce(
   const { session, label, runTimeout, ...waitOptions } = options;
   checkType(body, "function", "callback");
   const mutex = new Mutex(client, name, { session: withLongTtl(client, session), label });
+  noteUse(client, "run-once", name);
   const timeoutMs = toRunTimeoutMs(runTimeout);
   const remaining = startTimeout(client.clock, waitOptions);
   const readOptions = hasZeroTimeout(waitOptions) ? { ...waitOptions, timeout: cleanupTimeoutMs } : waitOptions;

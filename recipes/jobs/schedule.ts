@@ -16,6 +16,7 @@ import { scheduleChannel } from "../diagnostics.ts";
 import { reasonOf } from "../errors.ts";
 import { emitFailure } from "../internal/callbacks.ts";
 import { checkClient } from "../internal/check-client.ts";
+import { noteUse } from "../internal/denial-advice.ts";
 import { toRetryPolicy } from "../internal/retry-policy.ts";
 import { toRunTimeoutMs } from "../internal/run-monitor.ts";
 import { waitForCompletion } from "../internal/waiting.ts";
@@ -103,6 +104,7 @@ export class Schedule
     checkType(body, "function", "callback");
     checkType(retryInterrupted, "boolean", "retryInterrupted");
     this.name = checkedName(name);
+    noteUse(client, "schedules", name);
     this.#client = client;
     this.#warn = warnFor(client, "QuorateJobWarning", this);
     this.#cron = parseCron(pattern, timeZone, this.#now());

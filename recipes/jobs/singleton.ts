@@ -16,6 +16,7 @@ import { jobFailingChannel } from "../diagnostics.ts";
 import { Election, type Leadership } from "../election/election.ts";
 import { reasonOf } from "../errors.ts";
 import { emitFailure } from "../internal/callbacks.ts";
+import { noteUse } from "../internal/denial-advice.ts";
 import { identifyError } from "../internal/describe-failure.ts";
 import { processName } from "../internal/order.ts";
 import { runCallback, type Settled, settle } from "../internal/run-callback.ts";
@@ -127,6 +128,7 @@ export class Singleton
     this.name = name;
     this.#client = client;
     this.#election = new Election(client, name, { session: options.session });
+    noteUse(client, "singletons", name);
     this.#warn = warnFor(client, "QuorateJobWarning", this);
     this.#marker = new RestartMarker(sessionsOf(client, options.session), name, this.#warn);
     this.#body = body;

@@ -2,6 +2,7 @@
 
 import type { CallOptions, Client } from "../../sdk/index.ts";
 import { checkOptions } from "../../sdk/internal/options.ts";
+import { noteUse } from "../internal/denial-advice.ts";
 import type { RecipeOptions } from "../options.ts";
 import type { Claim } from "../ownership/acquire.ts";
 import { describeHolder, type LockContender, toLockContender } from "../ownership/contenders.ts";
@@ -45,6 +46,7 @@ export class Mutex extends Lockable {
     super(name);
     checkOptions(options, ["session", "label"], "Mutex");
     this.#sessions = sessionsOf(client, options.session);
+    noteUse(client, "locks", name);
     this.#label = options.label;
   }
 

@@ -5,6 +5,7 @@
 
 import type { CallOptions, Client } from "../../sdk/index.ts";
 import { checkOptions } from "../../sdk/internal/options.ts";
+import { noteUse } from "../internal/denial-advice.ts";
 import type { Claim } from "../ownership/acquire.ts";
 import {
   checkedName,
@@ -47,6 +48,7 @@ export class ReadWriteLock {
     this.name = checkedName(name);
     this.#client = client;
     const sessions = sessionsOf(client, options.session);
+    noteUse(client, "locks", name);
     this.read = new LockSide(sessions, name, "read", options.label);
     this.write = new LockSide(sessions, name, "write", options.label);
   }

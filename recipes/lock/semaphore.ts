@@ -6,6 +6,7 @@
 import { inspect } from "node:util";
 import { type CallOptions, type Client, InvalidArgumentError, type KeyValue, QuorateError } from "../../sdk/index.ts";
 import { checkOptions } from "../../sdk/internal/options.ts";
+import { noteUse } from "../internal/denial-advice.ts";
 import type { WaitDeadline } from "../internal/waiting.ts";
 import type { Claim } from "../ownership/acquire.ts";
 import { describeHolder, type LockContender, toLockContender, uniquePart } from "../ownership/contenders.ts";
@@ -76,6 +77,7 @@ export class Semaphore extends Lockable {
     if (options.previousPermits !== undefined) checkedPermits(options.previousPermits, "previousPermits");
     this.#previousPermits = options.previousPermits;
     this.#sessions = sessionsOf(client, options.session);
+    noteUse(client, "semaphores", name);
     this.#label = options.label;
   }
 

@@ -16,6 +16,7 @@ import {
 import { checkCallOptions, checkChoice, checkOptions } from "../../sdk/internal/options.ts";
 import { warnFor } from "../../sdk/internal/warn.ts";
 import { SharedWriters } from "../internal/batcher.ts";
+import { noteUse } from "../internal/denial-advice.ts";
 import { toRetryPolicy } from "../internal/retry-policy.ts";
 import { rollingDeployMs } from "../internal/rolling-deploy.ts";
 import { toRunTimeoutMs } from "../internal/run-monitor.ts";
@@ -141,6 +142,7 @@ export class Queue<T = string> {
     this.name = checkedName(name);
     this.#codec = options.codec ?? (stringCodec as Codec<unknown> as Codec<T>);
     const sessions = sessionsOf(client, options.session);
+    noteUse(client, options.keyLayout === "go" ? "go-queues" : "queues", name);
     const layout = new StoredLayout(client, name, options.keyLayout);
     const idLeases =
       idRetention === undefined ? undefined : RetentionLeases.of(client, toRetentionMs(idRetention, "idRetention"));

@@ -2,7 +2,7 @@
 // process in the other layout would not see the delayed, claimed and dead-lettered items.
 
 import { isDenied } from "../../sdk/for-recipes.ts";
-import { AuthError, type Client, compare, op, QuorateError } from "../../sdk/index.ts";
+import { type Client, compare, op, QuorateError } from "../../sdk/index.ts";
 import { sharedState } from "../../sdk/internal/copies.ts";
 import { isRetryable, readTxn, retry, type WaitDeadline } from "../internal/waiting.ts";
 import { type QueueKeyLayout, QueueLayout } from "./layout.ts";
@@ -64,10 +64,10 @@ export class StoredLayout {
   /** `other` is `undefined` if the role cannot read it. */
   async #check(deadline: WaitDeadline) {
     const [prefix, go] = await Promise.all([
-      this.#probe("prefix", deadline).catch((error) => Promise.reject(this.#explainDenial(error))),
+      this.#probe("prefix", deadline),
       this.#probe("go", deadline).catch((error) => {
         if (isDenied(error) && this.#kind !== "go") return undefined;
-        throw this.#explainDenial(error);
+        throw error;
       }),
     ]);
     // Of two markers, that of the `prefix` layout counts, because some roles see no other.
@@ -87,18 +87,6 @@ export class StoredLayout {
       throw this.#error(`its key layout is "${kind}", but it has items in the other layout; move ${keys}${stray}`);
     }
     return { ...own, other: other?.layout };
-  }
-
-  /** The probe is the first request of every call. Its keys mean nothing to the user, who grants the queue's prefix. */
-  #explainDenial(error: unknown): unknown {
-    if (!(error instanceof AuthError) || error.requiredPermissions === undefined) return error;
-    const [field, names] =
-      this.#kind === "go" ? ["go-queues", [this.#name, `__${this.#name}`]] : ["queues", [this.#name]];
-    const prefixes = names.map((name) => `prefix ${JSON.stringify(`${this.#client.namespace}${name}/`)}`);
-    const requiredPermissions = `readwrite permission on ${prefixes.join(" and ")}`;
-    const remedy = `add \`${field}: [${JSON.stringify(this.#name)}]\` to the application's file, and run quorate app apply`;
-    const message = error.message.replace(error.requiredPermissions, () => `${requiredPermissions}; ${remedy}`);
-    return new AuthError(error.code, message, { ...error, cause: error.cause, requiredPermissions });
   }
 
   #error(text: string): QuorateError {

@@ -10,6 +10,7 @@ import { parseFields } from "../../lib/text/json-fields.ts";
 import { RangeMirror } from "../../sdk/for-recipes.ts";
 import { type Compare, compare, InvalidArgumentError, type KeyValue, type WatchBatch } from "../../sdk/index.ts";
 import { checkType } from "../../sdk/internal/options.ts";
+import { shardsPrefix } from "../internal/required-keys.ts";
 
 /** Every member receives every move, and plans in time proportional to the number of shards. */
 export const maxShards = 10_000;
@@ -19,7 +20,6 @@ export const maxWritesPerTxn = 64;
 /** The value of the count key if the shards are added and removed by ID. */
 export const namedCount = "ids";
 
-export const shardsPrefix = (name: string): string => `${name}//shards/`;
 export const countKey = (name: string): string => `${shardsPrefix(name)}count`;
 export const shardKey = (name: string, kind: "ids" | "members" | "owners", id: string): string =>
   `${shardsPrefix(name)}${kind}/${id}`;

@@ -18,11 +18,13 @@ import { warnFor } from "../../sdk/internal/warn.ts";
 import { isUnconfirmed, withOutcome } from "../errors.ts";
 import { checkClient } from "../internal/check-client.ts";
 import { Condition } from "../internal/condition.ts";
+import { noteUse } from "../internal/denial-advice.ts";
 import { ListWatch } from "../internal/list-watch.ts";
+import { shardsPrefix } from "../internal/required-keys.ts";
 import { pendingWriteError, readTxn, retry, type WaitDeadline, waitForCluster } from "../internal/waiting.ts";
 import { checkedName, lenientText } from "../ownership/contenders.ts";
 import { FetchClient, type FetchOptions, type ServiceRequestInit } from "../registry/calls/service-fetch.ts";
-import { checkId, countKey, hasNoOwners, maxShards, namedCount, ShardState, shardKey, shardsPrefix } from "./layout.ts";
+import { checkId, countKey, hasNoOwners, maxShards, namedCount, ShardState, shardKey } from "./layout.ts";
 import { callOwner } from "./owner-caller.ts";
 
 /**
@@ -97,6 +99,7 @@ export class ShardMap
     // Every call in flight listens.
     this.setMaxListeners(0);
     this.name = checkedName(name);
+    noteUse(client, "calls-shards", name);
     this.client = client;
     this.keys = new ShardState(name);
     this.#origin = `${fetch.tls === undefined ? "http" : "https"}://${name.replace(/\W+/g, "-")}.shards`;
@@ -211,6 +214,7 @@ export class ShardMap
    */
   async add(id: string, options: CallOptions = {}): Promise<void> {
     checkId(id);
+    noteUse(this.client, "edits-shards", this.name);
     await waitForCluster(this.client, `the addition of shard ${this.name}/${id}`, options, (deadline) =>
       this.edit("add", [id], deadline),
     );
@@ -224,6 +228,7 @@ export class ShardMap
    */
   async remove(id: string, options: CallOptions = {}): Promise<void> {
     checkId(id);
+    noteUse(this.client, "edits-shards", this.name);
     await waitForCluster(this.client, `the removal of shard ${this.name}/${id}`, options, (deadline) =>
       this.edit("remove", [id], deadline),
     );

@@ -10,6 +10,7 @@ import { throttle, type Warn, warnFor } from "../../sdk/internal/warn.ts";
 import { reasonOf, SessionLostError } from "../errors.ts";
 import { BackgroundTask } from "../internal/background.ts";
 import { emitFailure } from "../internal/callbacks.ts";
+import { noteUse } from "../internal/denial-advice.ts";
 import {
   anySignal,
   type CombinedSignal,
@@ -123,6 +124,7 @@ export class Shards<State = void> extends ShardMap {
   constructor(client: Client, name: string, options: ShardsOptions, task: Task<State>) {
     const settings = readOptions(client, options, task);
     super(client, name, options);
+    noteUse(client, "shards", name);
     this.#settings = settings;
     this.#task = task;
     this.#unadded = [...settings.initialIds];

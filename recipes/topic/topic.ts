@@ -18,6 +18,7 @@ import {
 } from "../../sdk/index.ts";
 import { checkChoice, checkOptions } from "../../sdk/internal/options.ts";
 import { checkClient } from "../internal/check-client.ts";
+import { noteUse } from "../internal/denial-advice.ts";
 import { commitSettled } from "../internal/settled-commit.ts";
 import { waitForValidation } from "../internal/validation.ts";
 import { retry, type WaitDeadline, waitForCluster } from "../internal/waiting.ts";
@@ -72,6 +73,7 @@ export class Topic<T = string> {
     checkClient(client);
     checkOptions(options, ["codec", "retention"], "Topic");
     this.name = checkedName(name);
+    noteUse(client, "topics", name);
     this.#client = client;
     this.#codec = options.codec ?? (stringCodec as Codec<unknown> as Codec<T>);
     this.#leases = RetentionLeases.of(client, toRetentionMs(options.retention ?? "1h", "retention"));

@@ -3,6 +3,7 @@
 import { type CallOptions, type Client, CodecError } from "../../sdk/index.ts";
 import { checkOptions } from "../../sdk/internal/options.ts";
 import { type Batch, Batcher, SharedWriters } from "../internal/batcher.ts";
+import { noteUse } from "../internal/denial-advice.ts";
 import type { RecipeOptions } from "../options.ts";
 import { type Sessions, sessionsOf } from "../session/session-source.ts";
 import { AtomicValue, type Stored } from "./atomic-value.ts";
@@ -35,6 +36,7 @@ export class Counter {
     checkOptions(options, ["session"], "Counter");
     this.#sessions = sessionsOf(client, options.session);
     this.#value = new AtomicValue(client, name, this.#sessions);
+    noteUse(client, "counters", name);
     this.#batcher = new Batcher(client, `counter ${name}`, (batch) => this.#addAll(batch));
   }
 

@@ -4,6 +4,7 @@ import { onAbort, raceAbort } from "../../lib/async/abort.ts";
 import { decodeValue, encodeForWrite } from "../../sdk/for-recipes.ts";
 import { type CallOptions, type Client, type Codec, stringCodec } from "../../sdk/index.ts";
 import { checkOptions } from "../../sdk/internal/options.ts";
+import { noteUse } from "../internal/denial-advice.ts";
 import { LatestQueue } from "../internal/latest-queue.ts";
 import { ListWatch } from "../internal/list-watch.ts";
 import { waitForValidation } from "../internal/validation.ts";
@@ -55,6 +56,7 @@ export class SharedValue<T = string> {
     checkOptions(options, ["codec", "session"], "SharedValue");
     this.#client = client;
     this.#value = new AtomicValue(client, name, sessionsOf(client, options.session));
+    noteUse(client, "values", name);
     this.#codec = options.codec ?? (stringCodec as Codec<unknown> as Codec<T>);
   }
 

@@ -1,50 +1,24 @@
 // Describes the permissions that a request needs. etcd's "permission denied" names no key, which makes a missing
 // permission hard to find when a recipe issues the request.
 
-import type { RequestOp, TxnRequest } from "../../proto/gen/etcdserverpb/rpc.ts";
-import { kvMethods } from "./methods.ts";
-
-interface Keys {
+export interface Keys {
   readonly key: Uint8Array;
   readonly rangeEnd?: Uint8Array;
 }
 
-type Access = readonly [type: "read" | "write", keys: Keys];
+export type Access = readonly [type: "read" | "write" | "readwrite", keys: Keys];
+
+/** What to grant in place of the keys of a denied request, and how. */
+export interface Denial {
+  readonly needed: readonly Access[];
+  readonly remedy?: string;
+}
 
 /** Maximum number of ranges in one message. A txn can have hundreds. */
 const maxListed = 8;
 
-/**
- * Returns the permissions that an encoded request needs, such as `write permission on key "a"`, or `undefined` if the
- * method does not take keys. The rules are etcd's: a txn needs the permissions of its compares and of both branches.
- */
-export function permissionsOfRequest(path: string, message: Uint8Array): string | undefined {
-  const { range, put, deleteRange, txn } = kvMethods;
-  if (path === range.path) return describe([["read", range.request.decode(message)]]);
-  if (path === put.path) return describe(accessOfWrite(put.request.decode(message)));
-  if (path === deleteRange.path) return describe(accessOfWrite(deleteRange.request.decode(message)));
-  return path === txn.path ? describe(accessOfTxn(txn.request.decode(message))) : undefined;
-}
-
-/** Returns the permission that a watch of `keys` needs. */
-export const permissionsOfWatch = (keys: Keys): string => describe([["read", keys]]);
-
-function accessOfWrite(request: Keys & { readonly prevKv: boolean }): Access[] {
-  return (request.prevKv ? (["read", "write"] as const) : (["write"] as const)).map((type) => [type, request]);
-}
-
-function accessOfTxn({ compare, success, failure }: TxnRequest): Access[] {
-  return [...compare.map((keys): Access => ["read", keys]), ...[...success, ...failure].flatMap(accessOfOp)];
-}
-
-function accessOfOp({ request }: RequestOp): Access[] {
-  if (request === undefined) return [];
-  if (request.$case === "requestTxn") return accessOfTxn(request.value);
-  return request.$case === "requestRange" ? [["read", request.value]] : accessOfWrite(request.value);
-}
-
-/** Uses the permission types of `role grant-permission`. */
-function describe(accesses: readonly Access[]): string {
+/** Returns text such as `write permission on key "a"`, with the permission types of `role grant-permission`. */
+export function describeAccess(accesses: readonly Access[]): string {
   const types = new Map<string, string>();
   for (const [type, keys] of accesses) {
     const range = describeRange(keys);

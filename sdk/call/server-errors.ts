@@ -17,6 +17,7 @@ import {
   RateLimitError,
   TimeoutError,
 } from "../errors.ts";
+import { type Denial, describeAccess } from "./required-permissions.ts";
 
 /** Whether a call can modify the store. Only reads are retried after a lost response. */
 export type CallKind = "read" | "write";
@@ -149,14 +150,14 @@ function codeOf(failure: CallFailure): { code: ErrorCode; isDefinite: Definite; 
 }
 
 /**
- * Converts a failed call to the error that the user receives. If permission was denied, `requiredPermissions` is called
+ * Converts a failed call to the error that the user receives. If permission was denied, `denialOf` is called
  * to describe what the request needs. `isQuorate` says whether the server is known to be a member of Quorate.
  */
 export function toClientError(
   failure: CallFailure,
   kind: CallKind,
   endpoint: string | undefined,
-  { requiredPermissions, isQuorate }: { requiredPermissions?: () => string | undefined; isQuorate?: boolean } = {},
+  { denialOf, isQuorate }: { denialOf?: () => Denial | undefined; isQuorate?: boolean } = {},
 ): QuorateError {
   const outcome = outcomeOf(failure, kind, isQuorate);
   const details: ErrorDetails = {
@@ -193,9 +194,10 @@ export function toClientError(
       "pass `credentials: { username, password }` to `connect`, or set QUORATECTL_USER for `connectService`, NestJS and Fastify";
     return errorFor(code, `${message}: ${advice}`, { ...details, cause: failure });
   }
-  const required = code === "PERMISSION_DENIED" ? requiredPermissions?.() : undefined;
-  if (required !== undefined) {
-    const text = `${message}: the request needs ${required}`;
+  const denial = code === "PERMISSION_DENIED" ? denialOf?.() : undefined;
+  if (denial !== undefined) {
+    const required = describeAccess(denial.needed);
+    const text = `${message}: the request needs ${required}${denial.remedy === undefined ? "" : `; ${denial.remedy}`}`;
     return new AuthError(code, text, { ...details, cause: failure, requiredPermissions: required });
   }
   return errorFor(code, message, { ...details, retryable });

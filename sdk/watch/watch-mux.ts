@@ -6,7 +6,6 @@ import type { Timer } from "../../lib/time/clock.ts";
 import { repeat, sleep } from "../../lib/time/timers.ts";
 import { RangeRequest, RangeResponse, WatchResponse } from "../../proto/gen/etcdserverpb/rpc.ts";
 import { kvMethods, watchMethod } from "../call/methods.ts";
-import { permissionsOfWatch } from "../call/required-permissions.ts";
 import { isTokenRejected, isTransient, toClientError } from "../call/server-errors.ts";
 import type { UnaryInvoker } from "../call/unary-invoker.ts";
 import type { Endpoint } from "../connection/endpoint.ts";
@@ -290,7 +289,7 @@ export class WatchMux {
     }
     const { url } = stream.ready.endpoint.address;
     const error = toClientError(failure, "read", url, {
-      requiredPermissions: () => permissionsOfWatch(watcher.createRequest()),
+      denialOf: () => this.#invoker.explainDenial([["read", watcher.createRequest()]]),
     });
     // Only a new watch is rejected for lack of capacity. An established one must survive the loss of its member.
     if (error.retryable && watcher.isEstablished()) {

@@ -126,7 +126,12 @@ eachTarget((world) => {
         .commit(),
       needs('readwrite permission on key "a", read permission on prefix "b/"'),
     );
-    await assert.rejects(new Mutex(client, "other").acquire(), /read permission on prefix "other\/"/);
+    const advice = /needs readwrite permission on prefix "other\/"; add `locks: \["other"\]`/;
+    await assert.rejects(new Mutex(client, "other").acquire(), advice);
+    // The line would not allow these, so it is not named.
+    const beside = client.txn().then(op.put("other/a", ""), op.get("other0"));
+    await assert.rejects(beside.commit(), needs('write permission on key "other/a", read permission on key "other0"'));
+    await assert.rejects(client.kv.list({ from: "other/" }), needs('read permission on all keys from "other/"'));
   });
 });
 

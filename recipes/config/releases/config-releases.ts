@@ -9,6 +9,7 @@ import { checkPaths, requirePath } from "../../config/check-paths.ts";
 import { type ConfigTree, isTree, pathText } from "../../config/config-tree.ts";
 import { withOutcome } from "../../errors.ts";
 import { checkClient } from "../../internal/check-client.ts";
+import { noteUse } from "../../internal/denial-advice.ts";
 import { CallTimeout, Publisher } from "./publisher.ts";
 import {
   checkInteger,
@@ -74,6 +75,7 @@ export class ConfigReleases {
     checkOptions(options, ["encryptionKeys", "author"], "ConfigReleases");
     this.name = name;
     this.#publisher = new Publisher(client, name, options);
+    noteUse(client, "config-releases", name);
   }
 
   /** @internal Not private, because `diff` and `copy` of another copy of the package read it. */

@@ -26,6 +26,7 @@ import {
 } from "../../config/config-tree.ts";
 import { configChannel } from "../../diagnostics.ts";
 import { checkClient } from "../../internal/check-client.ts";
+import { noteUse } from "../../internal/denial-advice.ts";
 import { suggestCommand } from "../../internal/suggest-command.ts";
 import { connectionError } from "../../internal/waiting.ts";
 import type { HealthCheck } from "../../registry/registration/health-probe.ts";
@@ -101,6 +102,7 @@ export interface ReleaseSourceOptions extends ConfigSourceOptions {
  */
 export function releaseSource(client: Client, name: string, options: ReleaseSourceOptions = {}): ConfigSource {
   checkClient(client);
+  noteUse(client, "config", name);
   checkOptions(
     options,
     [

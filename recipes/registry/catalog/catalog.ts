@@ -4,6 +4,7 @@ import { safeEmit } from "../../../lib/async/safe-emit.ts";
 import { bytesCodec, type CallOptions, type Client, type QuorateError, type WatchBatch } from "../../../sdk/index.ts";
 import { ContextEmitter } from "../../../sdk/internal/async-context.ts";
 import { type Warn, warnFor } from "../../../sdk/internal/warn.ts";
+import { noteUse } from "../../internal/denial-advice.ts";
 import { ListWatch } from "../../internal/list-watch.ts";
 import { mayBeEntry, type PersistentEntry, type RegistryEntry } from "../records/registry-entry.ts";
 import { addressesOf, type ServiceEndpoint } from "./endpoint.ts";
@@ -69,6 +70,7 @@ export class Catalog
   ) {
     super();
     this.#namePrefix = namePrefix;
+    noteUse(client, "catalog", `${namePrefix}*`);
     this.#instances = new InstancesByService(
       client,
       (service) => service.startsWith(namePrefix) || (includeParent && `${service}/` === namePrefix),

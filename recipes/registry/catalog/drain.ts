@@ -14,6 +14,7 @@ import {
   QuorateError,
 } from "../../../sdk/index.ts";
 import { withOutcome } from "../../errors.ts";
+import { noteUse } from "../../internal/denial-advice.ts";
 import { cleanupTimeoutMs, retry, waitForCluster } from "../../internal/waiting.ts";
 import {
   checkedService,
@@ -68,6 +69,7 @@ export async function sendRequest(
   { signal, timeout, revision }: InstanceRequestOptions,
 ): Promise<InstanceRequestResult> {
   checkedService(instance.service);
+  noteUse(client, "registers", instance.service);
   const subject = `the instance ${instance.address} of ${instance.service}`;
   return waitForCluster(client, subject, { signal, timeout }, async (deadline) => {
     // Without a timeout, the cluster gets the default time, but a process that does not respond gets less.

@@ -1,6 +1,7 @@
 // A one-time read of a service's stored instances and their leases.
 
 import { bytesCodec, type CallOptions, type Client } from "../../../sdk/index.ts";
+import { noteUse } from "../../internal/denial-advice.ts";
 import { readLeases } from "../../internal/read-leases.ts";
 import { readFromCluster } from "../../internal/waiting.ts";
 import { checkedService, instancePrefix } from "../records/endpoint-record.ts";
@@ -22,6 +23,7 @@ export async function inspectInstances(
   options: CallOptions,
 ): Promise<readonly ServiceInstance[]> {
   checkedService(service);
+  noteUse(client, "calls", service);
   return readFromCluster(client, `the instances of ${service}`, options, (signal) =>
     readInstances(client, service, signal),
   );

@@ -15,6 +15,7 @@ import type { Job } from "../../../sdk/internal/guarded-work.ts";
 import { warnFor } from "../../../sdk/internal/warn.ts";
 import { Election, type Leadership } from "../../election/election.ts";
 import { BackgroundTask } from "../../internal/background.ts";
+import { noteUse } from "../../internal/denial-advice.ts";
 import { Catalog } from "../../registry/catalog/catalog.ts";
 import type { CheckState } from "../../registry/catalog/service-instance.ts";
 import { checkThreshold } from "../../registry/records/check-options.ts";
@@ -102,6 +103,7 @@ export class HealthChecker
       throw new InvalidArgumentError(`invalid hostAddress: expected an IP address, got ${options.hostAddress}`);
     }
     this.#session = session;
+    noteUse(client, "health-checker", `${startsWith}*`);
     this.#context = {
       client,
       allowList: new ProbeAllowList(options.allow),

@@ -3,6 +3,7 @@
 import { randomUuid } from "../../../lib/random.ts";
 import { type CallOptions, type Client, InvalidArgumentError, QuorateError } from "../../../sdk/index.ts";
 import { checkChoice, checkOptions } from "../../../sdk/internal/options.ts";
+import { noteUse } from "../../internal/denial-advice.ts";
 import { readFromCluster, retry, waitForCluster } from "../../internal/waiting.ts";
 import { advertisedAddress } from "../../registry/records/address.ts";
 import {
@@ -272,6 +273,7 @@ export class PersistentInstances {
     change: (stored: StoredState, signal: AbortSignal) => PersistentState | Promise<PersistentState>,
   ): Promise<void> {
     const client = this.#client;
+    noteUse(client, "registers", ref.service);
     return waitForCluster(client, subjectOf(ref), { signal, timeout }, (deadline) =>
       retry(deadline, (signal) => changeState(client, ref, (stored) => change(stored, signal), { signal }), {
         limit: deadline.signal,

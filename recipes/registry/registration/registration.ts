@@ -19,6 +19,7 @@ import { checkOptions } from "../../../sdk/internal/options.ts";
 import { type Warn, warnFor } from "../../../sdk/internal/warn.ts";
 import { registrationChannel } from "../../diagnostics.ts";
 import { reasonOf, toQuorateError, waitTimeoutError, withOutcome } from "../../errors.ts";
+import { noteUse } from "../../internal/denial-advice.ts";
 import { type Authorship, LeasedKeyReconciler } from "../../internal/leased-key/leased-key-reconciler.ts";
 import { cleanupTimeoutMs, connectionError, defaultTimeoutMs, waitForOthers } from "../../internal/waiting.ts";
 import type { Session } from "../../session/session.ts";
@@ -178,6 +179,7 @@ export class Registration
     this.#warn = warnFor(client, "QuorateRegistryWarning", this);
     this.registrationId = randomUuid(client.random);
     this.service = checkedService(options.service);
+    noteUse(client, "registers", this.service);
     this.address = advertisedAddress(options.address, options.port);
     this.#place = options.id === undefined ? this.address : checkedId(options.id);
     const { key, others } =

@@ -46,7 +46,7 @@ export const appMutants: readonly (Mutant & { readonly killedBy: readonly [file:
   {
     name: "apps/prefix-without-slash",
     description: "A name also grants the names that start with it.",
-    file: "tools/cli/app/uses.ts",
+    file: "recipes/internal/required-keys.ts",
     line: '[below("readwrite", name)];\nconst keyAndPrefix',
     broken: '[{ access: "readwrite", prefix: name }];\nconst keyAndPrefix',
     killedBy: ["recipes", "certificates: locks allows"],

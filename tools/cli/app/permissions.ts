@@ -1,7 +1,7 @@
 // The permissions that a declaration stands for, and how they differ from those that applications have.
 
 import { byteStringFrom } from "../../../lib/bytes/byte-string.ts";
-import { shardsPrefix } from "../../../recipes/for-tools.ts";
+import { recipeUses, shardsPrefix } from "../../../recipes/for-tools.ts";
 import { prefixEnd } from "../../../sdk/for-recipes.ts";
 import type { Client, RolePermission } from "../../../sdk/index.ts";
 import { parseServicePrefix } from "../../../sdk/internal/service-prefix.ts";
@@ -43,12 +43,12 @@ export interface Need extends RolePermission {
 
 /** @throws CommandError if a name for data would grant keys of the registry, which discovery and callers can read. */
 export function needsOfName({ namespace, servicePrefix }: Scope, kind: KindName, name: string): Need[] {
-  const { family = kind, needs } = kinds[kind];
-  const isService = family === "service";
-  const permissions = needs(name).map((range) => permissionOf(range, namespace + (isService ? servicePrefix : "")));
+  const { family = kind } = kinds[kind];
+  const { needs, isOfServices } = recipeUses[kind];
+  const permissions = needs(name).map((range) => permissionOf(range, namespace + (isOfServices ? servicePrefix : "")));
   const registry = permissionOf({ access: "read", prefix: servicePrefix }, namespace);
   const inRegistry = permissions.find((permission) => overlap(permission, registry));
-  if (!isService && servicePrefix !== "" && inRegistry !== undefined) {
+  if (!isOfServices && servicePrefix !== "" && inRegistry !== undefined) {
     const key = inRegistry.key.slice(namespace.length);
     throw badArguments(
       `failed to grant ${key}: it overlaps with the service registry under ${servicePrefix}; choose another name`,

@@ -1,5 +1,6 @@
 // Turns a denied command into the line that its application's file lacks. The keys of the denied request are internal to
 // a recipe, and are only those of its first step.
+import { recipeUses } from "../../../recipes/for-tools.ts";
 import { type KindName, kinds } from "../app/uses.ts";
 
 /** What a command does with the recipe that its first argument names. */
@@ -18,7 +19,8 @@ function linesOf(kind: KindName, name: string | undefined): readonly string[] {
   return declared === undefined ? [] : [`${kind}: [${toYaml(declared)}]`];
 }
 
-const allowsWriting = (kind: KindName): boolean => kinds[kind].needs("name").some(({ access }) => access !== "read");
+const allowsWriting = (kind: KindName): boolean =>
+  recipeUses[kind].needs("name").some(({ access }) => access !== "read");
 
 /** Returns `undefined` if the command does not act on one recipe. */
 export function permissionAdvice(use: RecipeUse | undefined, [name]: readonly string[]): string | undefined {

@@ -19,7 +19,6 @@ import type { Io } from "./io.ts";
 import { Output } from "./output.ts";
 import { checkResultFormat } from "./output-format.ts";
 import { flagsOf, type Parsed, parseCommand, UsageError } from "./parse-command.ts";
-import { permissionAdvice } from "./permission-advice.ts";
 import { scopeOf } from "./scope.ts";
 import { resolveNamespace, selectContext, targetNotice } from "./select-context.ts";
 import { servicePrefixWarning, variableWarnings } from "./variables.ts";
@@ -77,7 +76,9 @@ async function runCommand(
   } catch (error) {
     const reason = error instanceof CommandError ? error.cause : error;
     const isDenied = reason instanceof AuthError && reason.code === "PERMISSION_DENIED";
-    const declaration = isDenied ? permissionAdvice(command.uses, args.slice(0, dashAt)) : undefined;
+    // The advice loads the recipes, which most commands do not need.
+    const advice = isDenied ? await import("./permission-advice.ts") : undefined;
+    const declaration = advice?.permissionAdvice(command.uses, args.slice(0, dashAt));
     if (declaration !== undefined)
       throw new CommandError(`${messageOf(error)}\n${declaration}`, exitStatus.error, { cause: error });
     const explain = (cause: unknown): unknown => withConnectionAdvice(cause, context, explicit, local);

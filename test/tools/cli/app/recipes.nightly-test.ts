@@ -24,6 +24,8 @@ interface Case {
   readonly use: Use;
   /** Something that the kind must not allow, even for its own name. */
   readonly beyond?: Use;
+  /** The kind that its first call needs, if that is another. */
+  readonly first?: KindName;
 }
 
 const schema = z.object({ a: z.coerce.number() });
@@ -171,6 +173,7 @@ const cases: { readonly [kind in KindName]: Case } = {
   },
   "edits-shards": {
     covers: ["add", "remove"],
+    first: "calls-shards",
     prepare: runShards,
     use: addShard,
     beyond: (client, name) => client.kv.get(`${name}/data`),
@@ -208,7 +211,7 @@ for (const [title, getCluster] of appClusters()) {
   for (const kind of kindNames) {
     test(`${title}: ${kind} allows its recipe, and no neighboring name`, async () => {
       const cluster = await getCluster();
-      const { entry = String, prepare, use, beyond } = cases[kind];
+      const { entry = String, prepare, use, beyond, first } = cases[kind];
       // The name is a prefix of its neighbor's.
       const [name, neighbor] = [`of/${kind}`, `of/${kind}2`];
       const file = `applications: { uses-${kind}: { ${kind}: ["${entry(name)}"] } }`;
@@ -217,7 +220,11 @@ for (const [title, getCluster] of appClusters()) {
       for (const each of [name, neighbor]) await prepare?.(root, each);
       await using client = await connectWith(join(cluster.dir, `staging-uses-${kind}.context.json`));
       await assert.doesNotReject(use(client, name));
-      await assert.rejects(use(client, neighbor), isDenied);
+      const denial = await use(client, neighbor).then(() => assert.fail("the neighbor is allowed"), String);
+      assert.match(denial, /permission denied/);
+      // Plain keys belong to no recipe.
+      const line = /add `(.*)` to the application's file/.exec(denial)?.[1];
+      assert.equal(line, kind === "keys" ? undefined : `${first ?? kind}: ["${entry(neighbor)}"]`, denial);
       if (beyond !== undefined) await assert.rejects(beyond(client, name), isDenied);
       await using production = client.clone({ namespace: "production/" });
       await assert.rejects(use(production, name), isDenied);
