@@ -48,7 +48,7 @@ eachTarget((world) => {
     assert(error instanceof AuthError && error.code === "PERMISSION_DENIED", String(error));
     await assert.rejects(new Registry(guest).register({ service: "s", address: "127.0.0.1:1" }), {
       code: "PERMISSION_DENIED",
-      message: /needs readwrite permission on prefix "services\/s\/"$/,
+      message: /needs readwrite permission on prefix "services\/s\/"; add `registers: \["s"\]` to /,
     });
     const schema = z.object({ port: z.number() });
     const sources = [clusterSource(guest, { prefix: "config/" })];
