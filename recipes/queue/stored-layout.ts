@@ -4,6 +4,7 @@
 import { isDenied } from "../../sdk/for-recipes.ts";
 import { type Client, compare, op, QuorateError } from "../../sdk/index.ts";
 import { sharedState } from "../../sdk/internal/copies.ts";
+import { noteUse } from "../internal/denial-advice.ts";
 import { isRetryable, readTxn, retry, type WaitDeadline } from "../internal/waiting.ts";
 import { type QueueKeyLayout, QueueLayout } from "./layout.ts";
 
@@ -75,6 +76,7 @@ export class StoredLayout {
     const stored = marked ?? (prefix.hasTail ? prefix : [prefix, go].find((found) => found?.hasItems));
     // Go's producers write a tail key but no marker, and their queue may also have Go consumers.
     const kind = this.#kind ?? stored?.layout.kind ?? (go?.hasTail ? "go" : "prefix");
+    if (kind === "go") noteUse(this.#client, "go-queues", this.#name);
     const [own, other] = kind === "go" ? [go!, prefix] : [prefix, go];
     // The two layouts must not run side by side, because each has its own index of IDs.
     const stray = prefix.hasMarker && go?.hasMarker ? `. If it should be "go", delete ${prefix.layout.marker}` : "";

@@ -218,6 +218,13 @@ eachTarget(
       for (const queue of queues) assert.deepEqual(await queue.inspect(), { ...emptyCounts, ready: 1, delayed: 1 });
     });
 
+    test("a denial names go-queues for a queue that has found that layout by its marker", async () => {
+      const { root, client } = await connectAs("reader", ["found/"]);
+      await root.auth.roles.grantPermission("reader", "read", { prefix: "__found/" });
+      await new Queue(root, "found/q", { keyLayout: "go" }).add("a");
+      await assert.rejects(new Queue(client, "found/q").add("b"), /add `go-queues: \["found\/q"\]`/);
+    });
+
     test("a queue in the prefix layout keeps running when its role loses the second prefix", async () => {
       const { root, client } = await connectAs("old", ["old/", "__old/"]);
       await root.kv.put("__old/q/00100", "");
