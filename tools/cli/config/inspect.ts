@@ -97,7 +97,7 @@ const list: Command = {
   summary: "Lists the configurations that have releases",
   details:
     "Without [prefix] it scans the whole keyspace, so pass one, such as releases/, if the cluster holds much data. " +
-    "A user who may not read the whole prefix gets the configurations that their roles may publish.",
+    "A user who may not read the whole prefix gets the configurations under the prefixes that their roles may read.",
   async run(context) {
     context.expectAtMost(1, "config list takes at most a prefix");
     const [prefix = ""] = context.args;
