@@ -105,6 +105,22 @@ export async function newQueue({ sdk, client }: Bench, count: number): Promise<s
   return name;
 }
 
+/** No text is part of another. */
+export const failureOf = (index: number): string => `order-${index}-failed`;
+
+/** Returns the name of a new queue with `count` dead letters, each of which has its own {@link failureOf}. */
+export async function newDeadLetters(bench: Bench, count: number): Promise<string> {
+  const queue = new bench.sdk.Queue(bench.client, await newQueue(bench, count));
+  let failures = 0;
+  await using _ = queue.consume((item) => item.deadLetter(failureOf(failures++)), { concurrency: 50 });
+  await waitFor("every item has failed", async () => (await queue.inspect()).deadLetters === count, 120_000);
+  return queue.name;
+}
+
+/** Like {@link newDeadLetters}, for rows that share the queue. */
+export const deadLettersOf = (bench: Bench, count: number): Promise<string> =>
+  bench.fixture(`dead-${count}`, () => newDeadLetters(bench, count));
+
 export const settingsOf = (count: number, content: number): Record<string, number> =>
   Object.fromEntries(range(count).map((index) => [`k${index}`, content]));
 

@@ -4,6 +4,7 @@ import { checkRows } from "./rows/checks.ts";
 import { cliRows } from "./rows/cli.ts";
 import { configurationRows } from "./rows/configuration.ts";
 import { coordinationRows } from "./rows/coordination.ts";
+import { deadLetterRows } from "./rows/dead-letters.ts";
 import { grpcRows } from "./rows/grpc.ts";
 import { jobRows } from "./rows/jobs.ts";
 import { keyRows } from "./rows/keys.ts";
@@ -25,6 +26,7 @@ export const groups: readonly Group[] = [
   { name: "configuration", rows: configurationRows, isSdk: true },
   { name: "coordination", rows: coordinationRows, isSdk: true },
   { name: "queues", rows: queueRows, isSdk: true },
+  { name: "dead-letters", rows: deadLetterRows, isSdk: true },
   { name: "jobs", rows: jobRows, isSdk: true },
   { name: "grpc", rows: grpcRows, isSdk: true },
   { name: "cli", rows: cliRows, isSdk: false },

@@ -6,6 +6,8 @@ import { mustRun } from "../../../support/process.ts";
 import { range } from "../../lib/repeat.ts";
 import { type Bench, type Measure, type Prepare, type Row, row, timeOf, uniqueName, withEtcd } from "../bench.ts";
 import {
+  deadLettersOf,
+  failureOf,
   keysOf,
   locksOf,
   newKeys,
@@ -105,6 +107,12 @@ export const cliRows: readonly Row[] = [
   row("cli-explain-service", "`explain service` of N instances", 100, command(serviceOf, "explain service %")),
   row("cli-explain-lock", "`explain lock` beside N locks", 100, command(locksOf, "explain lock %")),
   row("cli-explain-queue", "`explain queue` of N items", 500, command(newQueue, "explain queue %")),
+  row(
+    "cli-queue-search",
+    "`queue items --match` among N dead letters",
+    500,
+    command(deadLettersOf, `queue items % --state dead --match ${failureOf(0)}`),
+  ),
   row("cli-config-get", "`config get` of N settings", 200, command(releaseOf, "config get %", /"k\d+"/g)),
   row("cli-config-publish", "`config publish` of N settings", 200, publishing),
   row("cli-doctor", "`doctor` with N locks, and the data of the rows above", 100, command(locksOf, "doctor")),

@@ -1,4 +1,5 @@
 // Schedules and singletons, against the job schedulers of BullMQ on one Redis server with fsync.
+import assert from "node:assert/strict";
 import { Worker } from "bullmq";
 import { waitFor } from "../../../support/wait.ts";
 import { range, timeOnce, times } from "../../lib/repeat.ts";
@@ -57,7 +58,18 @@ async function singletonHandover(bench: Bench, size: number): Promise<number> {
   return ms;
 }
 
+/** The time runs from the request until the caller has the result of the last slot. */
+async function pastSlots({ sdk, client }: Bench, size: number): Promise<number> {
+  const name = uniqueName("schedule");
+  await using _ = sdk.startSchedule(client, name, "0 0 * * *", () => {});
+  const job = new sdk.JobHandle(client, name);
+  await waitFor("the schedule has a leader", async () => (await job.inspect())?.pattern !== undefined);
+  const range = { from: new Date(Date.UTC(2020, 0, 1)), to: new Date(Date.UTC(2020, 0, size)) };
+  return await timeOnce(async () => assert.equal((await job.run(range)).length, size));
+}
+
 export const jobRows: readonly Row[] = [
   row("schedules", "delay of a run, with N schedules due at once", 10, { quorate: scheduleDelay, redis: bullDelay }),
+  row("past-slots", "run N past slots of a schedule", 30, pastSlots),
   row("singletons", "N singletons move to a standby", 10, singletonHandover),
 ];

@@ -64,4 +64,14 @@ export const queueRows: readonly Row[] = [
     const queue = new bench.sdk.Queue(bench.client, await newQueue(bench, size));
     return timeOf(async () => (await queue.take()).done());
   }),
+  row("queue-pause", "pause and resume a queue of N items", 500, {
+    async quorate(bench, size) {
+      const queue = new bench.sdk.Queue(bench.client, await newQueue(bench, size));
+      return timeOf(async () => assert((await queue.pause()) && (await queue.resume())));
+    },
+    async redis(bench, size) {
+      const { queue } = await newBullQueue(bench, size);
+      return timeOf(() => queue.pause().then(() => queue.resume()));
+    },
+  }),
 ];

@@ -20,6 +20,7 @@ import {
 } from "../bench.ts";
 import {
   consoleOf,
+  deadLettersOf,
   keysOf,
   locksOf,
   registryOf,
@@ -155,5 +156,6 @@ export const serverRows: readonly Row[] = [
   row("console-service", "console: a service of N instances", 100, page(serviceOf, "/services/%", firstMessage)),
   row("console-locks", "console: list N locks", 100, page(locksOf, "/coordination")),
   row("console-leases", "console: list N leases", 100, page(locksOf, "/leases")),
+  row("console-dead", "console: a page of N dead letters", 500, page(deadLettersOf, "/queues/items?state=dead&name=%")),
   row("console-config", "console: a release of N settings", 200, page(releaseOf, "/configs/values?version=1&name=%")),
 ];
