@@ -22,6 +22,7 @@ const list: Command = {
     context.expectAtMost(1, "job list takes at most a prefix");
     const [startsWith = ""] = context.args;
     const found = await listReadable(context, "jobs", {
+      prefix: startsWith,
       all: (client) => listJobs(client, { startsWith, ...context.callOptions }),
       readable: scanJobs,
     });

@@ -28,6 +28,7 @@ const list: Command = {
     context.expectAtMost(1, "queue list takes at most a prefix");
     const [startsWith = ""] = context.args;
     const found = await listReadable<Omit<QueueScan, "shards">>(context, "queues", {
+      prefix: startsWith,
       async all(client) {
         const { queues, isTruncated } = await listQueues(client, { startsWith, ...context.callOptions });
         return { queues: queues.map(toQueueRow), isTruncated };

@@ -102,6 +102,7 @@ const list: Command = {
     context.expectAtMost(1, "config list takes at most a prefix");
     const [prefix = ""] = context.args;
     const configs = await listReadable(context, "configurations", {
+      prefix,
       all: (client) => listConfigs(client, { prefix, ...context.callOptions }),
       readable: (client, user, signal) => scanConfigs(client, user, prefix, signal),
     }).catch((error) => {

@@ -176,7 +176,8 @@ test("with RBAC, a user of prod/ can neither read nor disturb production/", asyn
   await assert.rejects(own.lease.list(), denied);
   await assert.rejects(own.kv.put("a", "", { leaseId: session.id }), denied);
   await assert.rejects(own.kv.compact(own.revision), denied);
-  for (const line of ["history job --prefix", "top --prefixes", "service list", "config list"]) {
+  const lists = ["service", "config", "job", "queue"].map((word) => `${word} list`);
+  for (const line of ["history job --prefix", "top --prefixes", ...lists]) {
     const { status, stderr } = await runInProcess(line.split(" "), { env: envOf("prod", "production/") });
     assert.match(`${status} ${stderr}`, /^1 .*permission/s, line);
     assert.equal((await runInProcess(line.split(" "), { env: envOf("prod", "prod/") })).status, 0, line);

@@ -69,6 +69,8 @@ test("a denied command names the line that its application lacks", async (t) => 
       assert.match(stderr, /Listing only the \w+ that user prod\/api may read/);
       return JSON.parse(`${stdout}`).map(({ name }: { name: string }) => name);
     };
-    assert.deepEqual([await list(), await list("other")], [names, []], word);
+    assert.deepEqual([await list(), await list("m")], [names, names.filter((name) => name.startsWith("m"))], word);
+    const { status, stdout, stderr } = await runInProcess([word, "list", "other"], { env });
+    assert.match(`${status} ${stdout}${stderr}`, /^1 Error: .*permission denied/, "the role covers none of them");
   }
 });
