@@ -26,7 +26,13 @@ for (const target of targets()) {
     };
     const ask = async (path: string): Promise<string> => {
       await using web = await startConsole(connection);
-      return JSON.stringify((await callApi(web, path)).body);
+      let body = "";
+      // The overview does not wait for slow checks of the workloads, and says so.
+      await waitFor(`${path} is complete`, async () => {
+        body = JSON.stringify((await callApi(web, path)).body);
+        return !body.includes('"areWorkloadsChecked":false') || body.includes('"code":"workloads.');
+      });
+      return body;
     };
     const askAll = () =>
       Promise.all([

@@ -87,6 +87,18 @@ test("reports failed members and the loss of quorum", async () => {
 });
 
 test("shows a NOSPACE alarm with the command that clears it", async () => {
+  await using member = await startTestServer();
+  await using client = await connect(member.endpoint);
+  const { header } = await client.maintenance.status();
+  await client.maintenance.raiseAlarm({ memberId: header.memberId, alarm: "NOSPACE" });
+  await using server = await startConsole({ endpoints: member.endpoint });
+  await using browserPage = await openPage(server.url);
+  const { page } = browserPage;
+  await page.getByRole("alert").filter({ hasText: "NOSPACE" }).getByText("quorate alarm disarm").waitFor();
+  await expectAccessible(page);
+});
+
+test("a store that its current keys have filled is told to delete some", async () => {
   await using member = await startTestServer({ settings: { quotaBytes: 1024 * 1024 } });
   await using client = await connect(member.endpoint);
   const fill = async (): Promise<void> => {
@@ -96,7 +108,9 @@ test("shows a NOSPACE alarm with the command that clears it", async () => {
   await using server = await startConsole({ endpoints: member.endpoint });
   await using browserPage = await openPage(server.url);
   const { page } = browserPage;
-  await page.getByRole("alert").filter({ hasText: "NOSPACE" }).getByText("quorate alarm disarm").waitFor();
+  // A member reports the size of its last flush, so the page may advise a compaction first.
+  await page.getByRole("alert").filter({ hasText: "Delete keys" }).getByText("quorate top").waitFor();
+  await page.getByText("NOSPACE", { exact: true }).waitFor();
   await page.getByRole("meter", { name: "DB size" }).waitFor();
   await expectAccessible(page);
 });
