@@ -1,5 +1,6 @@
 // Checks that Quorate's recipes and those of other clients exclude each other when they use the same name.
 import assert from "node:assert/strict";
+import { raceAbort } from "../../../lib/async/abort.ts";
 import {
   Barrier,
   Counter,
@@ -18,6 +19,8 @@ import type { ServerUnderTest } from "../../support/server-under-test.ts";
 import { waitFor } from "../../support/wait.ts";
 import { type Launch, type Outcome, outcomeOf } from "./outcomes.ts";
 
+const answerTimeoutMs = 60_000;
+
 /** A program that runs another client's recipes on command. */
 class Peer implements AsyncDisposable {
   readonly #process: TestProcess;
@@ -34,7 +37,10 @@ class Peer implements AsyncDisposable {
     const id = String(++this.#asked);
     const answer = new Promise<string>((resolve) => this.#answers.set(id, resolve));
     this.#process.child.stdin?.write(`${id} ${command.join(" ")}\n`);
-    const [, status, ...words] = (await answer).split(" ");
+    const line = await raceAbort(answer, AbortSignal.timeout(answerTimeoutMs)).catch((cause) => {
+      throw new Error(`failed to get a response to "${command.join(" ")}": ${cause.message}`, { cause });
+    });
+    const [, status, ...words] = line.split(" ");
     if (status !== "ok") throw new Error(words.join(" "));
     return words.join(" ");
   }
@@ -200,10 +206,14 @@ async function theyTake(client: Client, peer: Peer): Promise<void> {
   await queue.pause();
   await queue.add("d");
   assert.equal(await peer.ask("dequeue", queue.name), "d");
-  const retried = peer.ask("dequeue", queue.name);
-  await queue.deadLetters.retryAll();
-  assert.equal(await retried, "dead");
+  // A retried item is only for our consumers, as docs/key-layout.md says.
+  assert.equal(await queue.deadLetters.retryAll(), 1);
+  await queue.add("e");
+  assert.equal(await peer.ask("dequeue", queue.name), "e");
   assert.equal(await queue.resume(), true);
+  const retried = await queue.take({ timeout: answerTimeoutMs });
+  assert.equal(retried.value, "dead");
+  await retried.done();
 }
 
 async function weTake(client: Client, peer: Peer, keyLayout: "prefix" | "go"): Promise<void> {
