@@ -46,7 +46,7 @@ export class ServiceEntries {
   readonly #service: string;
   readonly #prefixLength: number;
   readonly #groups = new Map<string, Map<string, RegistryEntry>>();
-  /** These affect all groups, but only by whether there is one. */
+  /** These affect only the persistent instances, and only by whether there is one. */
   readonly #checkers = new Map<string, RegistryEntry>();
   readonly #persistent = new Map<string, PersistentEntry>();
   /** Only lists that have been read are maintained. */
@@ -94,14 +94,18 @@ export class ServiceEntries {
     if (isPresent && entry.type === "instances") this.#persistent.set(entry.key, entry);
     else this.#persistent.delete(entry.key);
     if (name === undefined) {
-      if (wasEmpty || group.size === 0) this.#lists.clear();
+      if (wasEmpty || group.size === 0) for (const { id } of this.#persistent.values()) this.#outdate(groupOfId(id));
       return;
     }
     if (group.size === 0) this.#groups.delete(name);
     else this.#groups.set(name, group);
+    this.#outdate(name);
+  }
+
+  #outdate(group: string): void {
     for (const [listName, { outdatedGroups }] of this.#lists) {
       // A list that nobody reads any more must not collect the names of all groups that ever existed.
-      if (outdatedGroups.add(name).size > 2 * this.#groups.size + 64) this.#lists.delete(listName);
+      if (outdatedGroups.add(group).size > 2 * this.#groups.size + 64) this.#lists.delete(listName);
     }
   }
 

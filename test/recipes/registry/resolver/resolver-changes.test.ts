@@ -4,7 +4,13 @@ import assert from "node:assert/strict";
 import { Session } from "node:inspector/promises";
 import { inspect } from "node:util";
 import { createRandom } from "../../../../lib/seeded-random.ts";
-import { type Catalog, Registry, type ResolverChange, type ServiceEndpoint } from "../../../../recipes/index.ts";
+import {
+  type Catalog,
+  Election,
+  Registry,
+  type ResolverChange,
+  type ServiceEndpoint,
+} from "../../../../recipes/index.ts";
 import {
   membersOf,
   toMergedInstances,
@@ -12,6 +18,7 @@ import {
 } from "../../../../recipes/registry/catalog/service-instance.ts";
 import { encodeEndpoint } from "../../../../recipes/registry/records/endpoint-record.ts";
 import { toEntry } from "../../../../recipes/registry/records/registry-entry.ts";
+import { checkerElection, encodeState } from "../../../../recipes/registry/records/state-record.ts";
 import { bytesCodec, type Client, op } from "../../../../sdk/index.ts";
 import { simulate } from "../../../support/simulation.ts";
 import { sleep } from "../../../support/wait.ts";
@@ -117,6 +124,34 @@ simulate("a catalog follows health, drains, persistent instances and heartbeats"
     await sleep(1500);
     await checkCatalog(client, catalog);
   }
+});
+
+simulate("a checker that comes or goes affects only the persistent instances", async ({ connect }) => {
+  const client = await connect();
+  const registry = new Registry(client);
+  await client
+    .txn()
+    .then(...range(3).map((place) => putOf(place, 0, 1)))
+    .commit();
+  for (const id of ["p1", "p2"])
+    await registry.persistent.add({ service: "s", id, address: `${id}:1`, checks: [{ tcp: `${id}:1` }] });
+  await using catalog = await registry.openCatalog();
+  const processesOf = () => catalog.mergedInstances("s").filter(({ kind }) => kind === "process");
+  const processes = processesOf();
+  assert.equal(processes.length, 3);
+  const election = new Election(client, checkerElection(client, "s"));
+  const expectMissing = async (isMissing: boolean): Promise<void> => {
+    await sleep(100);
+    await checkCatalog(client, catalog);
+    assert.equal(catalog.instances("s").filter((each) => each.isCheckerMissing).length, isMissing ? 2 : 0);
+    // The registry server caches its encoded records by the identity of the instance.
+    assert(processesOf().every((each, index) => each === processes[index]));
+  };
+  await expectMissing(true);
+  const leadership = await election.campaign(encodeState({ host: "h", pid: 1 }));
+  await expectMissing(false);
+  await leadership.resign();
+  await expectMissing(true);
 });
 
 simulate("a program that sorts a list in place does not affect later lists or picks", async ({ connect }) => {
