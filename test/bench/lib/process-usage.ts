@@ -55,6 +55,12 @@ export function parseMachineCpu(stat: string): number {
   return (user! + nice! + system! + interrupts! + softInterrupts! + stolen!) / ticksPerSecond;
 }
 
+/** Seconds since boot in which a core had work, but the hypervisor ran something else. */
+export const stolenCpuSeconds = (): number => parseStolenCpu(readFileSync("/proc/stat", "latin1"));
+
+/** Parses field 8 of the first line of /proc/stat. */
+export const parseStolenCpu = (stat: string): number => Number(stat.split(/\s+/)[8]) / ticksPerSecond;
+
 /** The peak RSS of a process, in bytes. */
 export function peakMemoryBytes(pid: number): number {
   try {

@@ -10,6 +10,7 @@ import { runFeatures } from "../features/features.ts";
 import { runFleet } from "../fleet/fleet.ts";
 import { runJobs } from "../jobs/jobs.ts";
 import { describeMachine } from "../lib/machine.ts";
+import { machineCpuSeconds, stolenCpuSeconds } from "../lib/process-usage.ts";
 import { runMemory } from "../memory/memory.ts";
 import { parseFlags, selectionOf, UsageError } from "../options.ts";
 import { runRealistic } from "../realistic/realistic.ts";
@@ -30,6 +31,12 @@ Needs Linux and an idle machine. test/bench/README.md lists the programs and the
   --pages-only  regenerates the pages from the recorded samples instead
   --help
 `;
+
+/**
+ * A virtual machine looks idle even if its host is overloaded. Each wake-up of a process then waits for the host, which
+ * changes the ratios as well as the times.
+ */
+const maxStolenPercent = 10;
 
 interface Plan {
   readonly etcdDir: string;
@@ -99,8 +106,7 @@ async function record(selected: readonly PartName[], etcdDir: string, runs: stri
     for (const part of selected) {
       const out = join(staging, part);
       process.stderr.write(`recording ${part} to ${out}\n`);
-      if ((await parts[part]({ etcdDir, runs, out })) !== 0)
-        throw new Error(`failed to record ${part}: a run failed; the samples are in ${out}`);
+      await recordPart(part, { etcdDir, runs, out });
       finished.push(part);
     }
   } finally {
@@ -108,4 +114,14 @@ async function record(selected: readonly PartName[], etcdDir: string, runs: stri
     writePages();
   }
   rmSync(staging, { recursive: true });
+}
+
+async function recordPart(part: PartName, plan: Plan): Promise<void> {
+  const failure = (cause: string) => new Error(`failed to record ${part}: ${cause}; the samples are in ${plan.out}`);
+  const [busyBefore, stolenBefore] = [machineCpuSeconds(), stolenCpuSeconds()];
+  if ((await parts[part](plan)) !== 0) throw failure("a run failed");
+  const percent = Math.round((100 * (stolenCpuSeconds() - stolenBefore)) / (machineCpuSeconds() - busyBefore));
+  const stolen = `the hypervisor withheld ${percent}% of the CPU time`;
+  if (percent > maxStolenPercent) throw failure(`${stolen}, and the limit is ${maxStolenPercent}%`);
+  process.stderr.write(`recorded ${part}; ${stolen}\n`);
 }
