@@ -74,6 +74,11 @@ async function publishing(bench: Bench, size: number): Promise<number> {
   });
 }
 
+async function searching(bench: Bench, size: number): Promise<number> {
+  const line = `queue items ${await deadLettersOf(bench, size)} --state dead --match ${failureOf(0)}`;
+  return timeOf(async () => assert.deepEqual((await cli(bench, line)).match(/order-\d+-failed/g), [failureOf(0)]));
+}
+
 export const cliRows: readonly Row[] = [
   row("cli-get", "`get --prefix` of N keys", 1000, {
     ...withEtcd(command(keysOf, "get --prefix %", key)),
@@ -107,12 +112,7 @@ export const cliRows: readonly Row[] = [
   row("cli-explain-service", "`explain service` of N instances", 100, command(serviceOf, "explain service %")),
   row("cli-explain-lock", "`explain lock` beside N locks", 100, command(locksOf, "explain lock %")),
   row("cli-explain-queue", "`explain queue` of N items", 500, command(newQueue, "explain queue %")),
-  row(
-    "cli-queue-search",
-    "`queue items --match` among N dead letters",
-    500,
-    command(deadLettersOf, `queue items % --state dead --match ${failureOf(0)}`),
-  ),
+  row("cli-queue-search", "`queue items --match` among N dead letters", 500, searching),
   row("cli-config-get", "`config get` of N settings", 200, command(releaseOf, "config get %", /"k\d+"/g)),
   row("cli-config-publish", "`config publish` of N settings", 200, publishing),
   row("cli-doctor", "`doctor` with N locks, and the data of the rows above", 100, command(locksOf, "doctor")),
