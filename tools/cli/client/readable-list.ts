@@ -7,6 +7,8 @@ import { spanOf } from "../../console/keys/key-span.ts";
 import { readableRoots, readableSpans } from "../../console/rbac/readable-roots.ts";
 import type { CommandContext } from "./context.ts";
 
+export const deniedListHelp = "If the roles cover none of those keys, the command is denied.";
+
 export interface Listing<T> {
   /** The start of the names that the command was asked for. */
   readonly prefix: string;

@@ -5,7 +5,7 @@ import { scanJobs } from "../../console/live/job-scan.ts";
 import type { Command } from "../client/command.ts";
 import { CommandError } from "../client/command-error.ts";
 import { orderFlags, orderOf } from "../client/order-flags.ts";
-import { listReadable } from "../client/readable-list.ts";
+import { deniedListHelp, listReadable } from "../client/readable-list.ts";
 import { needsSupport, onJob, report } from "../job/order.ts";
 import { run, withdraw } from "../job/requests.ts";
 import { jobJson, jobTable, jobText, requestText } from "../printers/jobs.ts";
@@ -17,6 +17,7 @@ const list: Command = {
   summary: "Lists the schedules and singletons, with their next runs and last results",
   details:
     "A user who may not read the whole prefix, or without one all keys, gets the jobs that their roles cover. " +
+    `${deniedListHelp} ` +
     "A singleton that has never failed or returned is listed only while it has an instance or a pause.",
   async run(context) {
     context.expectAtMost(1, "job list takes at most a prefix");

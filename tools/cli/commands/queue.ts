@@ -10,7 +10,7 @@ import { badArguments, CommandError } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";
 import { orderFlags, orderOf } from "../client/order-flags.ts";
 import { confirm } from "../client/prompt.ts";
-import { listReadable } from "../client/readable-list.ts";
+import { deniedListHelp, listReadable } from "../client/readable-list.ts";
 import { onStop } from "../client/until-signal.ts";
 import { flag } from "../flag.ts";
 import { itemTable, itemText, queueTable, queueText } from "../printers/queues.ts";
@@ -23,7 +23,9 @@ const list: Command = {
   name: "queue list",
   usage: "[prefix]",
   summary: "Lists the queues, with their item counts",
-  details: "A user who may not read the whole prefix, or without one all keys, gets the queues that their roles cover.",
+  details:
+    "A user who may not read the whole prefix, or without one all keys, gets the queues that their roles cover. " +
+    deniedListHelp,
   async run(context) {
     context.expectAtMost(1, "queue list takes at most a prefix");
     const [startsWith = ""] = context.args;

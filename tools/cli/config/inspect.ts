@@ -22,7 +22,7 @@ import type { Command } from "../client/command.ts";
 import { badArguments, CommandError, exitStatus } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";
 import { readText } from "../client/read-input.ts";
-import { listReadable } from "../client/readable-list.ts";
+import { deniedListHelp, listReadable } from "../client/readable-list.ts";
 import { flag } from "../flag.ts";
 import { escapeControls, print, table } from "../printers/report.ts";
 import { configCommand, keysFlag, readCount, readKeys, readPaths, toCommandError } from "./arguments.ts";
@@ -97,7 +97,8 @@ const list: Command = {
   summary: "Lists the configurations that have releases",
   details:
     "Without [prefix] it scans the whole keyspace, so pass one, such as releases/, if the cluster holds much data. " +
-    "A user who may not read the whole prefix gets the configurations under the prefixes that their roles may read.",
+    "A user who may not read the whole prefix gets the configurations under the prefixes that their roles may read. " +
+    deniedListHelp,
   async run(context) {
     context.expectAtMost(1, "config list takes at most a prefix");
     const [prefix = ""] = context.args;
