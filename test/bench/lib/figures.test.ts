@@ -1,7 +1,7 @@
 // Tests the benchmark's statistics and parsers.
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { parseCpuTime, parseMachineCpu, parsePeakMemory, parseStolenCpu } from "./process-usage.ts";
+import { parseCpuTime, parseMachineCpu, parsePeakMemory } from "./process-usage.ts";
 import { median, spreadOf } from "./statistics.ts";
 import { formatRatio, formatShort, formatTable } from "./text-table.ts";
 
@@ -41,11 +41,11 @@ test("CPU time is parsed when the process name contains spaces and parentheses",
 });
 
 test("machine CPU time excludes idle and guest time", () => {
-  assert.equal(parseMachineCpu("cpu  100 10 50 9000 900 5 15 20 77 7\ncpu0 1 1 1 1 1 1 1 1 1 1\n"), 2);
+  assert.equal(parseMachineCpu("cpu  100 10 50 9000 900 5 15 20 77 7\ncpu0 1 1 1 1 1 1 1 1 1 1\n").busy, 2);
 });
 
 test("stolen CPU time is the steal field of all cores", () => {
-  assert.equal(parseStolenCpu("cpu  100 10 50 9000 900 5 15 20 77 7\ncpu0 1 1 1 1 1 1 1 1 1 1\n"), 0.2);
+  assert.equal(parseMachineCpu("cpu  100 10 50 9000 900 5 15 20 77 7\ncpu0 1 1 1 1 1 1 1 1 1 1\n").stolen, 0.2);
 });
 
 test("peak memory is in bytes, or NaN if not reported", () => {

@@ -36,13 +36,20 @@ function readCpuTime(path: string): CpuTime {
   }
 }
 
-/** Total CPU seconds of all cores since boot, including steal time. */
-export function machineCpuSeconds(): number {
+/** CPU seconds of all cores since boot. */
+export interface MachineCpuTime {
+  /** Includes `stolen`. */
+  readonly busy: number;
+  /** A core had work, but the hypervisor ran something else. */
+  readonly stolen: number;
+}
+
+export function machineCpuTime(): MachineCpuTime {
   try {
     return parseMachineCpu(readFileSync("/proc/stat", "latin1"));
   } catch {
     // /proc does not exist.
-    return Number.NaN;
+    return { busy: Number.NaN, stolen: Number.NaN };
   }
 }
 
@@ -50,16 +57,11 @@ export function machineCpuSeconds(): number {
  * Sums the first line of /proc/stat, excluding idle and iowait (fields 4 and 5) and guest time, which is counted twice
  * (9 and 10).
  */
-export function parseMachineCpu(stat: string): number {
+export function parseMachineCpu(stat: string): MachineCpuTime {
   const [, user, nice, system, , , interrupts, softInterrupts, stolen] = stat.split("\n")[0]!.split(/\s+/).map(Number);
-  return (user! + nice! + system! + interrupts! + softInterrupts! + stolen!) / ticksPerSecond;
+  const busy = user! + nice! + system! + interrupts! + softInterrupts! + stolen!;
+  return { busy: busy / ticksPerSecond, stolen: stolen! / ticksPerSecond };
 }
-
-/** Seconds since boot in which a core had work, but the hypervisor ran something else. */
-export const stolenCpuSeconds = (): number => parseStolenCpu(readFileSync("/proc/stat", "latin1"));
-
-/** Parses field 8 of the first line of /proc/stat. */
-export const parseStolenCpu = (stat: string): number => Number(stat.split(/\s+/)[8]) / ticksPerSecond;
 
 /** The peak RSS of a process, in bytes. */
 export function peakMemoryBytes(pid: number): number {

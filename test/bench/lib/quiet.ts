@@ -1,7 +1,7 @@
 // Waits for an idle machine before a measurement.
 import { availableParallelism } from "node:os";
 import { sleep } from "../../support/wait.ts";
-import { machineCpuSeconds } from "./process-usage.ts";
+import { machineCpuTime } from "./process-usage.ts";
 
 const sampleMs = 500;
 /** The CPU utilization that still counts as idle. */
@@ -11,9 +11,9 @@ const busyShareMax = 0.08;
 export async function untilQuiet(secondsMax: number): Promise<boolean> {
   const deadlineMs = performance.now() + secondsMax * 1000;
   while (performance.now() < deadlineMs) {
-    const before = machineCpuSeconds();
+    const before = machineCpuTime().busy;
     await sleep(sampleMs);
-    const busy = (machineCpuSeconds() - before) / (sampleMs / 1000) / availableParallelism();
+    const busy = (machineCpuTime().busy - before) / (sampleMs / 1000) / availableParallelism();
     if (!(busy > busyShareMax)) return true;
   }
   return false;

@@ -10,7 +10,7 @@ import { runFeatures } from "../features/features.ts";
 import { runFleet } from "../fleet/fleet.ts";
 import { runJobs } from "../jobs/jobs.ts";
 import { describeMachine } from "../lib/machine.ts";
-import { machineCpuSeconds, stolenCpuSeconds } from "../lib/process-usage.ts";
+import { machineCpuTime } from "../lib/process-usage.ts";
 import { runMemory } from "../memory/memory.ts";
 import { parseFlags, selectionOf, UsageError } from "../options.ts";
 import { runRealistic } from "../realistic/realistic.ts";
@@ -118,10 +118,12 @@ async function record(selected: readonly PartName[], etcdDir: string, runs: stri
 
 async function recordPart(part: PartName, plan: Plan): Promise<void> {
   const failure = (cause: string) => new Error(`failed to record ${part}: ${cause}; the samples are in ${plan.out}`);
-  const [busyBefore, stolenBefore] = [machineCpuSeconds(), stolenCpuSeconds()];
+  const before = machineCpuTime();
   if ((await parts[part](plan)) !== 0) throw failure("a run failed");
-  const percent = Math.round((100 * (stolenCpuSeconds() - stolenBefore)) / (machineCpuSeconds() - busyBefore));
+  const after = machineCpuTime();
+  const percent = Math.round((100 * (after.stolen - before.stolen)) / (after.busy - before.busy));
   const stolen = `the hypervisor withheld ${percent}% of the CPU time`;
-  if (percent > maxStolenPercent) throw failure(`${stolen}, and the limit is ${maxStolenPercent}%`);
+  // Without /proc the share is NaN, which must not pass.
+  if (!(percent <= maxStolenPercent)) throw failure(`${stolen}, and the limit is ${maxStolenPercent}%`);
   process.stderr.write(`recorded ${part}; ${stolen}\n`);
 }
