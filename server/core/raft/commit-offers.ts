@@ -41,12 +41,13 @@ function canReadsWait(raft: RaftState): boolean {
 }
 
 /**
- * An offer wakes the follower, which slows a writer on the leader. A follower that has shown no need for offers gets
- * one per tick, which covers every write of a quiet cluster.
+ * An offer wakes the follower, which slows a writer on the leader. A follower whose watchers have had an event in this term
+ * may get another at any time, so it gets at least one offer per tick. That covers every write of a quiet cluster.
  */
 function wantsOffer({ nowTicks, options }: RaftState, progress: Progress): boolean {
-  if (progress.commitAwaited > progress.commitSent || progress.offerTicks < nowTicks) return true;
-  return nowTicks - progress.commitRequestTicks <= options.heartbeatTicks;
+  if (progress.commitAwaited > progress.commitSent) return true;
+  if (progress.commitRequestTicks === Number.NEGATIVE_INFINITY) return false;
+  return progress.offerTicks < nowTicks || nowTicks - progress.commitRequestTicks <= options.heartbeatTicks;
 }
 
 function acknowledgesSoon({ nowTicks, options }: RaftState, progress: Progress): boolean {

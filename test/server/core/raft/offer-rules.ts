@@ -24,15 +24,25 @@ const raft = { holdCommits: true, acceptsOffers: () => true, heartbeatTicks: 3 }
 const accepted = (from: MemberId, term: number, index: number) =>
   message("append-accepted", from, term, { index, commit: 0 });
 
-/** Member 1 leads. All members have its no-op (entry 2) and know that it is committed. */
-function leading(options: LoneOptions = {}): { readonly host: Host; readonly term: number } {
+/**
+ * Member 1 leads. All members have its no-op (entry 2) and know that it is committed. Except for the `unwatched`, they have
+ * asked for that commit, more than a heartbeat interval ago.
+ */
+function leading(
+  options: LoneOptions = {},
+  unwatched: readonly MemberId[] = [],
+): { readonly host: Host; readonly term: number } {
   const host = alone({ ...options, raft: { ...raft, ...options.raft } });
   const term = lead(host);
   host.settle();
-  for (const { id: member } of host.node.status().progress.slice(1)) host.node.step(accepted(member, term, 2));
+  for (const { id: member } of host.node.status().progress.slice(1)) {
+    host.node.step(accepted(member, term, 2));
+    if (!unwatched.includes(member)) host.node.step(message("commit-request", member, term, { index: 2 }));
+  }
   host.node.announceCommit(2);
   host.settle();
-  host.node.tick();
+  for (let i = 0; i <= raft.heartbeatTicks; i++) host.node.tick();
+  host.settle();
   host.outgoing = [];
   return { host, term };
 }
@@ -143,7 +153,10 @@ export const offerRules: readonly Rule[] = [
   rule("the read index covers the entries that were offered before the term's first commit", () => {
     const host = alone({ log: entriesOf(2), raft });
     const term = lead(host);
-    for (const from of [2n, 3n]) host.node.step(accepted(from, term, 2));
+    for (const from of [2n, 3n]) {
+      host.node.step(accepted(from, term, 2));
+      host.node.step(message("commit-request", from, term, { index: 2 }));
+    }
     assert.deepEqual(write(host), ["2: 4", "3: 4"]);
     host.node.readIndex();
     host.node.step(accepted(3n, term, 3));
@@ -180,6 +193,19 @@ export const offerRules: readonly Rule[] = [
     host.node.step(message("read-request", 2n, term, { session: 7, id: 1 }));
     host.settle();
     assert.equal(take(host, "read-response")[0]?.index, 2);
+  }),
+
+  rule("a follower that has never asked for a commit gets offers only for its own proposals", () => {
+    const { host, term } = leading({}, [3n]);
+    assert.deepEqual(write(host), ["2: 3"]);
+    const proposals = [{ kind: "normal", data: encode("a") }] as const;
+    host.node.step(message("propose", 3n, term, { session: 7, sequence: 1, proposals }));
+    host.settle();
+    assert.deepEqual(offers(host), ["3: 3", "3: 4"]);
+    tick(host, term, 1);
+    assert.deepEqual(offers(host), ["2: 4"]);
+    tick(host, term, 1);
+    assert.deepEqual(write(host), ["2: 5"]);
   }),
 
   rule("within a tick, only a follower that waits for commits gets further offers", () => {
