@@ -15,7 +15,7 @@ import { errorBody, errorHeader, RequestError, statusOf } from "./errors.ts";
 import { HeldLocks, type LockHolder } from "./held-locks.ts";
 import {
   createRequestCheck,
-  hasBody,
+  hasContent,
   maxAwaitedServices,
   maxHeaderBytes,
   maxRequests,
@@ -125,7 +125,7 @@ export class LocalApi implements AsyncDisposable {
     try {
       const query = route.query && validate(route.query, c.req.query(), "query");
       // An unread body would pause the connection, and hide that it has closed.
-      const bytes = route.method !== "ALL" && hasBody(incoming) ? await readBody(incoming) : Buffer.of();
+      const bytes = route.method !== "ALL" && hasContent(incoming) ? await readBody(incoming) : Buffer.of();
       const body = route.body && validate(route.body, parseBody(bytes), "body");
       const request = { params: c.req.param(), query, body, signal: closing.signal, incoming, outgoing };
       const result = await route.handle({ ...this.#backend, ...request });

@@ -55,6 +55,10 @@ export function validate<T>(schema: z.ZodType<T>, value: unknown, subject: "quer
 export const hasBody = ({ headers }: IncomingMessage): boolean =>
   (headers["content-length"] ?? headers["transfer-encoding"]) !== undefined;
 
+/** Most clients declare an empty body for a POST without one, and reading it takes as long as reading a short one. */
+export const hasContent = (request: IncomingMessage): boolean =>
+  hasBody(request) && request.headers["content-length"] !== "0";
+
 export const bodyTooLarge = (maxBytes: number): RequestError =>
   new RequestError(413, "INVALID_ARGUMENT", `invalid body: it exceeds ${maxBytes} bytes`);
 
