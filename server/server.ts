@@ -6,6 +6,7 @@ import { onBrokenInvariant } from "../lib/assert.ts";
 import { MutableLogLevel, type StructuredLogger } from "../lib/log/logger.ts";
 import { preferFamilyOf } from "../lib/net/system-dual-stack.ts";
 import { descriptorsInUse, maxDescriptors } from "../lib/process/system-descriptors.ts";
+import { paceOptimizer } from "../lib/process/system-optimizer.ts";
 import { prepareForTransfers } from "../lib/process/system-thread.ts";
 import { createRandom } from "../lib/seeded-random.ts";
 import type { Clock } from "../lib/time/clock.ts";
@@ -309,6 +310,8 @@ async function buildInDirs(
   const joinToken = await credentials.pki?.start(replica);
   api.onStarted();
   clientMux.onStarted();
+  // Writes are the requests that all members run, so their compilers would be busy at the same time.
+  if (env.hasOwnProcess) parts.add(paceOptimizer(clock, () => replica.machine.appliedIndex));
 
   const { memberId, clusterId } = credentials.identity;
   const { memory } = storage;

@@ -3,6 +3,7 @@
 import { type EventLoopUtilization, performance } from "node:perf_hooks";
 import { getHeapSpaceStatistics, getHeapStatistics, setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
+import { v8FlagDelayMs } from "../../../lib/process/system-optimizer.ts";
 import { systemClock } from "../../../lib/time/system-clock.ts";
 
 const checkIntervalMs = { max: 1000, normal: 25, urgent: 2 } as const;
@@ -19,8 +20,6 @@ const urgency = { minChangeBytes: 1024 * 1024, durationMs: 250 } as const;
  * every 3,000 puts of 1 KiB, and a fifth of the CPU time. `limitGarbage` still enforces the memory budget.
  */
 const heapGrowthPercent = { busy: 300, light: 20 } as const;
-/** Node.js loads its own modules more slowly once a V8 flag has changed, so the flag is set after startup. */
-const heapGrowthDelayMs = 1000;
 
 /**
  * Anyone can create native garbage by connecting. A collection for it waits this many times as long as the previous one took,
@@ -55,7 +54,7 @@ export function limitGarbage(
   countedBytes: () => number,
   nativeGarbageBytes = (): number => 0,
 ): () => void {
-  const heapGrowthFromMs = systemClock.nowMs() + heapGrowthDelayMs;
+  const heapGrowthFromMs = systemClock.nowMs() + v8FlagDelayMs;
   const limitYoungGeneration = createYoungGenerationLimit();
   const isBusy = createLoadMonitor();
   let collect: Collector | undefined;

@@ -1,4 +1,5 @@
 // The life of `run`: it serves the API, loads the configuration, starts the program, registers it, and ends them in reverse.
+import { optimizeEarly } from "../../../lib/process/system-optimizer.ts";
 import { type Config, type ConfigSource, killAfterMsOf } from "../../../recipes/for-tools.ts";
 import type { Client } from "../../../sdk/index.ts";
 import { LocalApi, type LockHolder, SettingsFeed } from "../../local-api/index.ts";
@@ -43,6 +44,7 @@ export async function runProgram(context: CommandContext, plan: RunPlan): Promis
   let hasCrashed: boolean;
   {
     await using api = await listen(context, plan, { client, holder: supervisor && holder, settings: feed });
+    optimizeEarly(client.clock);
     // It is disposed of before the API, so that a further signal ends a sidecar's wait for its locks.
     using signals = new SignalForwarder();
     const over = AbortSignal.any([signals.stop, program.exiting]);
