@@ -17,11 +17,13 @@ import { startMembers } from "../systems/etcd-api.ts";
 import { type Access, type Site, serverOptions } from "../systems/system.ts";
 import { quorateTarget } from "../target.ts";
 
-export const localApiUsage = `Usage: npm run bench -- local-api [--runs N] [--warm-up SECONDS]
+export const localApiUsage = `Usage: npm run bench -- local-api [--runs N] [--warm-up SECONDS] [--follower]
 
 Times a lock, a lookup, a change of a setting and a call by name from Python. Each system has three servers, and one process
 beside the program. They take turns for N runs (default 7), after two that are discarded. In the first of those,
 each system is under load for SECONDS (default 20). With 0, V8 has optimized neither the members nor the agent.
+
+Consul's agent picks any server. Quorate's connects to the leader, or to a follower with --follower.
 `;
 
 const titles = {
@@ -43,7 +45,11 @@ interface Agent {
   readonly writerUrl: string;
 }
 
-async function startSidecar({ endpoint }: Access, { workDir, started }: Site): Promise<Agent> {
+async function startSidecar(
+  { endpoint, followers }: Access,
+  { workDir, started }: Site,
+  isOnFollower: boolean,
+): Promise<Agent> {
   await using client = await connect(endpoint);
   await client.kv.put("config/value", "0");
   const [port] = await freePorts(1);
@@ -56,7 +62,8 @@ async function startSidecar({ endpoint }: Access, { workDir, started }: Site): P
     "--source=prefix",
     "--start-period=0s",
   ];
-  const sidecar = launchNode([quorateProgram, "run", `--endpoints=${endpoint}`, ...flags], serverOptions);
+  const member = isOnFollower ? followers[0]! : endpoint;
+  const sidecar = launchNode([quorateProgram, "run", `--endpoints=${member}`, ...flags], serverOptions);
   started.push(sidecar);
   await sidecar.waitForOutput("serving the local API");
   return { pid: sidecar.pid, url: `http://127.0.0.1:${port}`, writerUrl: endpoint };
@@ -98,6 +105,7 @@ export async function runLocalApi(args: readonly string[]): Promise<number> {
   const flags = parseFlags(args, {
     runs: { type: "string" },
     "warm-up": { type: "string" },
+    follower: { type: "boolean" },
     help: { type: "boolean" },
   });
   if (flags.help) {
@@ -112,8 +120,9 @@ export async function runLocalApi(args: readonly string[]): Promise<number> {
     [Symbol.asyncDispose]: () =>
       Promise.all(site.started.map((one) => one[Symbol.asyncDispose]())).then(() => undefined),
   };
+  const members = await startMembers(quorateTarget(), repositoryRoot, site);
   const agents = {
-    quorate: await startSidecar(await (await startMembers(quorateTarget(), repositoryRoot, site)).resume(), site),
+    quorate: await startSidecar(await members.resume(), site, flags.follower ?? false),
     consul: await startConsulAgent(await (await startConsul(site)).resume(), site),
   };
   const samples = { quorate: [], consul: [] } as {
