@@ -1,8 +1,8 @@
 // Makes V8 optimize the code of a process that serves few requests.
 //
-// By default, a function reaches TurboFan after the equivalent of 3,400 complete runs, and most calls run only a part of it. At
-// the usual rate of locks and settings, that takes hours. With the cold CPU caches of an occasional request, the code of the
-// lower tiers needs about a third more time. That includes Maglev's.
+// By default, a function reaches TurboFan after the equivalent of 16,400 complete runs, and most calls run only a part of it. At
+// the usual rate of locks and settings, that takes hours or days. With the cold CPU caches of an occasional request, the code
+// of the lower tiers needs about a third more time. That includes Maglev's.
 import { setFlagsFromString } from "node:v8";
 import type { Clock } from "../time/clock.ts";
 import { repeat } from "../time/timers.ts";
@@ -10,8 +10,11 @@ import { repeat } from "../time/timers.ts";
 /** Node.js loads its own modules more slowly once a V8 flag has changed, so flags are set after startup. */
 export const v8FlagDelayMs = 1000;
 
-/** The runs of a function between Maglev and TurboFan. The maximum is V8's default. */
-const pacedRuns = { min: 300, max: 3000, worthMs: 4000 } as const;
+/**
+ * The runs of a function between Maglev and TurboFan. The maximum is V8's default with Maglev, although `node --v8-options`
+ * shows 3,000.
+ */
+const pacedRuns = { min: 300, max: 16_000, worthMs: 4000 } as const;
 
 const setTurbofanRuns = (runs: number): void => setFlagsFromString(`--invocation-count-for-turbofan=${runs}`);
 

@@ -12,11 +12,12 @@ async function run(body) {
     import { VirtualClock } from "${urlOf("test/support/virtual-clock.ts")}";
     const clock = new VirtualClock();
     const counts = [];
+    const point = { x: 1 };
     function callsUntilOptimized() {
       // Equal source texts would share their code.
       const sum = new Function("point", \`let total = \${counts.length};\${"total += point.x;".repeat(30)} return total;\`);
       let calls = 0;
-      do sum({ x: 1 });
+      do sum(point);
       while (++calls < 20_000 && !%ActiveTierIsTurbofan(sum));
       counts.push(calls);
     }
@@ -33,7 +34,7 @@ test("after startup, V8 optimizes a function within 100 calls instead of thousan
     callsUntilOptimized();
     await clock.advance(1000);
     callsUntilOptimized();`);
-  assert(usual > 3000, `${usual} calls by default`);
+  assert(usual > 16_000, `${usual} calls by default`);
   assert(early < 100, `${early} calls`);
 });
 
@@ -50,6 +51,6 @@ test("a paced optimizer waits longer the higher the load is, up to V8's default,
     stop();
     await clock.advance(1000);
     callsUntilOptimized();`);
-  const savedHundreds = paced.map((calls) => Math.round(Math.abs(usual - calls) / 100));
-  assert.deepEqual(savedHundreds, [27, 10, 0, 27, 0], `${usual} calls by default, and then ${paced}`);
+  const savedThousands = paced.map((calls) => Math.round(Math.abs(usual - calls) / 1000));
+  assert.deepEqual(savedThousands, [16, 14, 0, 16, 0], `${usual} calls by default, and then ${paced}`);
 });
