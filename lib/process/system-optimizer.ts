@@ -34,7 +34,8 @@ export function optimizeEarly(clock: Clock): void {
 
 /**
  * Optimizes after as many runs as a few seconds of the current load have, so that TurboFan's work is spread over at least that
- * time. Under a heavy load, V8 keeps its default.
+ * time. Under a heavy load, V8 keeps its default. With three members on two cores, a failover during that work takes about
+ * half as long again.
  *
  * It affects the whole process.
  *
