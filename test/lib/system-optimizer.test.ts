@@ -3,10 +3,10 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { mustRun } from "../support/process.ts";
 
-const urlOf = (path) => new URL(`../../${path}`, import.meta.url);
+const urlOf = (path: string): URL => new URL(`../../${path}`, import.meta.url);
 
 /** Runs `body`, in which `callsUntilOptimized()` counts the calls after which a new function has TurboFan's code. */
-async function run(body) {
+async function run(body: string): Promise<[number, number, ...number[]]> {
   const script = `
     import { optimizeEarly, paceOptimizer } from "${urlOf("lib/process/system-optimizer.ts")}";
     import { VirtualClock } from "${urlOf("test/support/virtual-clock.ts")}";
