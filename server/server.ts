@@ -310,7 +310,8 @@ async function buildInDirs(
   const joinToken = await credentials.pki?.start(replica);
   api.onStarted();
   clientMux.onStarted();
-  // Writes are the requests that all members run, so their compilers would be busy at the same time.
+  // Writes are the requests that all members run, so their compilers would be busy at the same time. Reads do not count,
+  // so a member that serves mostly reads has the lowest threshold under any load.
   if (env.hasOwnProcess) parts.add(paceOptimizer(clock, () => replica.machine.appliedIndex));
 
   const { memberId, clusterId } = credentials.identity;

@@ -21,7 +21,7 @@ export const localApiUsage = `Usage: npm run bench -- local-api [--runs N] [--wa
 
 Times a lock, a lookup, a change of a setting and a call by name from Python. Each system has three servers, and one process
 beside the program. They take turns for N runs (default 7), after two that are discarded. In the first of those,
-each system is under load for SECONDS (default 20). With 0, V8 has optimized neither the members nor the agent.
+each system is under load for SECONDS (default 20). With 0, V8 optimizes the code during the runs.
 
 Consul's agent picks any server. Quorate's connects to the leader, or to a follower with --follower.
 `;
